@@ -390,6 +390,9 @@ impl RunFolder {
     /// # Errors
     /// What the system says.
     pub fn change_label(&self, change: LabelChange) -> Result<Label, FolderError> {
+        // Of two people who write at once neither loses anything, where folders can be locked.
+        let folder = fs::File::open(&self.0).map_err(|source| self.trouble(source))?;
+        let _ = folder.lock();
         let mut label = self.label();
         label.change(change);
         let text = serde_json::to_string_pretty(&label).expect("texts are JSON");

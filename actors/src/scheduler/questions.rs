@@ -37,7 +37,7 @@ pub(crate) enum Question {
     /// Set a study's share.
     Prioritise { study: StudyId, priority: u32, answer: Answered<()> },
     /// Say something of a study.
-    Label { study: StudyId, change: LabelChange, answer: Answered<()> },
+    Label { study: StudyId, change: LabelChange, answer: Answered<bool> },
     /// Note that the address that a study names was told of it.
     Told { study: StudyId, told: WebhookTold, answer: Answered<()> },
     /// Remove a study; false if it is not over.
@@ -130,8 +130,11 @@ impl SchedulerState {
                 self.when_durable(move || answer.send(()).unwrap_or_default());
             }
             Question::Label { study, change, answer } => {
-                self.take(ClusterEvent::Labelled { study, change });
-                self.when_durable(move || answer.send(()).unwrap_or_default());
+                let is_taken = self.leader.coordinator().takes_label(study, &change);
+                if is_taken {
+                    self.take(ClusterEvent::Labelled { study, change });
+                }
+                self.when_durable(move || answer.send(is_taken).unwrap_or_default());
             }
             Question::Told { study, told: WebhookTold { records, why }, answer } => {
                 self.take(ClusterEvent::Told { study, records, why });

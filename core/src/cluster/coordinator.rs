@@ -18,6 +18,7 @@ pub use causes::want_of_majority;
 pub use events::{ClusterCommand, ClusterEvent, Purpose, Ticket};
 
 use super::catalog::Catalog;
+use super::label::LabelChange;
 use super::placement::{self, Placement};
 use super::record::{ClusterRecord, StudyId, Wanted};
 use super::share::Account;
@@ -233,6 +234,15 @@ impl Coordinator {
     /// Whether a study was removed.
     pub fn is_removed(&self, study: StudyId) -> bool {
         study < self.studies.next() && self.studies.get(study).is_none()
+    }
+
+    /// Whether a label is short enough for the journal once this has changed it.
+    pub fn takes_label(&self, study: StudyId, change: &LabelChange) -> bool {
+        self.studies.get(study).is_none_or(|led| {
+            let mut label = led.label.clone();
+            label.change(change.clone());
+            label.fits()
+        })
     }
 
     /// The number that the next study gets.

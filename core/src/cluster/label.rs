@@ -9,6 +9,7 @@ pub const LABEL_CHARS_MAX: usize = 10_000;
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Label {
     /// Who submitted the study, as that client said; empty if nobody knows.
     pub by: String,

@@ -71,8 +71,8 @@ function columns() {
       text: trial => valueOf(parameter, trial),
       key: trial => parameter.at[trial],
     })),
-    ...(Object.keys(content.notes).length ? [{ head: "note", text: trial => content.notes[trial] ?? "", key: trial => content.notes[trial] ?? null }] : []),
     ...metrics.map(metric => ({ ...plain(metric, trial => valueAtBest(trial, metric)), isExtra: true })),
+    ...(Object.keys(content.notes).length ? [{ head: "note", text: trial => content.notes[trial] ?? "", key: trial => content.notes[trial] ?? null }] : []),
   ];
 }
 

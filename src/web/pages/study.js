@@ -89,7 +89,16 @@ function showState() {
     label.elements.tags.value = about.label.tags.join(", ");
     label.elements.note.value = about.label.note;
   }
+  if (!note.contains(document.activeElement)) note.elements.note.value = about.label.trials[detailsOf] || "";
 }
+
+const note = make("form", { className: "steer" },
+  make("input", { name: "note", size: 40, placeholder: "a note on this trial", ariaLabel: "a note on this trial" }),
+  make("button", { textContent: "Keep" }));
+note.addEventListener("submit", event => {
+  event.preventDefault();
+  attempt(note.lastChild, () => ask(here + "/label", { trial: Number(detailsOf), note: note.elements.note.value }));
+});
 
 // For a marked trial: what it printed, and the same with other values.
 function showDetails() {
@@ -137,13 +146,7 @@ function showDetails() {
     const [, file] = answer.headers.get("Content-Disposition").match(/"(.*)"/);
     download(file, await answer.blob());
   });
-  const note = make("form", { className: "steer" },
-    make("input", { name: "note", size: 40, value: about.label.trials[trial] || "", placeholder: "a note on this trial", ariaLabel: "a note on this trial" }),
-    make("button", { textContent: "Keep" }));
-  note.addEventListener("submit", event => {
-    event.preventDefault();
-    attempt(note.lastChild, () => ask(here + "/label", { trial, note: note.elements.note.value }));
-  });
+  note.elements.note.value = about.label.trials[trial] || "";
   details.replaceChildren(
     note,
     make("p", { className: "controls" }, weights, ...literals), code,

@@ -4,13 +4,12 @@ use super::super::api_types::WebhookTold;
 use super::answers::Refusal;
 use super::asker::Asker;
 use super::context::ApiContext;
-use super::studies::{history, read_json, study_named};
+use super::studies::{read_json, study_named};
 use crate::scheduler::Question;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use wallaby_core::cluster::Catalog;
 use wallaby_core::cluster::label::{LABEL_CHARS_MAX, LabelChange};
 
 /// How many characters the diary has of why a webhook was not told.
@@ -23,18 +22,15 @@ pub(super) async fn label(
     body: Bytes,
 ) -> Result<Response, Refusal> {
     let change: LabelChange = read_json(&body)?;
-    let named = |catalog: &Catalog| {
-        catalog.named(&name).map(|(study, listed)| (study, listed.label.clone()))
-    };
-    let (study, mut label) =
-        history(&context)?.read(named).ok_or_else(|| Refusal::no_study(&name))?;
-    label.change(change.clone());
-    if !label.fits() {
-        let error = format!("all notes and tags: expected at most {LABEL_CHARS_MAX} letters");
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, error));
+    let study = study_named(&context, &name)?;
+    let ask = |answer| asker.asks(Question::Label { study, change, answer });
+    match context.change(ask).await? {
+        true => Ok(StatusCode::NO_CONTENT.into_response()),
+        false => {
+            let error = format!("all notes and tags: expected at most {LABEL_CHARS_MAX} letters");
+            Err(Refusal::new(StatusCode::BAD_REQUEST, error))
+        }
     }
-    context.change(|answer| asker.asks(Question::Label { study, change, answer })).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub(super) async fn told(
