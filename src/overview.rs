@@ -68,7 +68,7 @@ pub(crate) struct Progress {
     /// The best trial's number and its objective.
     pub(crate) best: Option<(u32, f64)>,
     /// The best objective after more and more trials.
-    pub(crate) curve: Vec<f64>,
+    pub(crate) curve: Vec<(u32, f64)>,
     /// When it began.
     pub(crate) began: Moment,
     /// When something was recorded last.

@@ -32,8 +32,9 @@ pub(super) struct ListArgs {
     #[arg(long)]
     all: bool,
     /// Print a JSON array of objects: run, study, cluster, state, process, why, trials_ended, trials,
-    /// done (from 0 to 1), seconds, best (trial, objective, metric), curve (the best after more and more
-    /// trials), label (by, note, tags, archived), priority, slots (that run a unit of it), began, last
+    /// done (from 0 to 1), seconds, best (trial, objective, metric), curve (pairs: so many trials,
+    /// the best of them), label (by, note, tags, archived, trials), priority, slots (that run a unit of
+    /// it), began, last
     #[arg(long)]
     json: bool,
 }

@@ -73,7 +73,10 @@ fn a_label_is_kept_and_what_is_archived_is_listed_only_on_demand() {
         let all = listed(&["--all"]);
         let study = all.as_array().unwrap().iter().find(|study| study["run"] == run).unwrap();
         assert_eq!((&study["label"]["tags"][1], &study["done"]), (&"b".into(), &1.0.into()));
-        assert_eq!(study["curve"].as_array().unwrap().last(), Some(&study["best"]["objective"]));
+        assert_eq!(
+            study["curve"].as_array().unwrap().last().unwrap()[1],
+            study["best"]["objective"]
+        );
     }
     let long = "x".repeat(10_001);
     dev.wallaby(&["label", "small", "--note", &long]).finish().expect(2).complains("at most");

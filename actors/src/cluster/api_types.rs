@@ -352,7 +352,7 @@ pub struct StudyInfo {
     /// Whether the address that it names is still to be told that it has come to rest.
     pub untold: bool,
     /// The best objective after more and more trials.
-    pub curve: Vec<f64>,
+    pub curve: Vec<(u32, f64)>,
     /// When it was created, in milliseconds since the epoch.
     pub created_at: u64,
     /// How many records it has.

@@ -23,18 +23,18 @@ impl Study {
         (done.sum(), whole * trials as f64)
     }
 
-    /// The best objective after more and more trials, in the order of their numbers, in at most 40
+    /// So many trials, in the order of their numbers, and the best objective of these, in at most 40
     /// points; nothing before the first result.
-    pub fn best_so_far(&self) -> Vec<f64> {
+    pub fn best_so_far(&self) -> Vec<(u32, f64)> {
         let direction = self.creation.spec.objective.direction;
         let mut best: Option<Best> = None;
         let after = self.trials.iter().filter_map(|trial| {
             let better =
                 trial.best.filter(|it| best.is_none_or(|b| it.compare(&b, direction).is_lt()));
             best = better.or(best);
-            best.map(|best| best.value)
+            best.map(|best| (trial.id.0 + 1, best.value))
         });
-        let all: Vec<f64> = after.collect();
+        let all: Vec<(u32, f64)> = after.collect();
         let last = all.len().saturating_sub(1);
         let points = CURVE_POINTS.min(all.len());
         (0..points).map(|at| all[at * last / points.saturating_sub(1).max(1)]).collect()
@@ -119,10 +119,10 @@ mod tests {
     #[test]
     fn the_way_to_the_best_result_keeps_its_ends_however_few_points_it_has() {
         let study = measured(&[(3.0, 1.0), (4.0, 1.0), (2.0, 1.0), (2.5, 1.0), (1.0, 1.0)]);
-        assert_eq!(study.best_so_far(), [3.0, 3.0, 2.0, 2.0, 1.0]);
+        assert_eq!(study.best_so_far(), [(1, 3.0), (2, 3.0), (3, 2.0), (4, 2.0), (5, 1.0)]);
         let many: Vec<(f64, f64)> = (0..1000).map(|at| (f64::from(1000 - at), 1.0)).collect();
         let points = measured(&many).best_so_far();
-        assert_eq!((points.len(), points[0], points[39]), (40, 1000.0, 1.0));
+        assert_eq!((points.len(), points[0], points[39]), (40, (1, 1000.0), (1000, 1.0)));
         assert!(measured(&[]).best_so_far().is_empty());
     }
 

@@ -18,8 +18,9 @@ function progressOf(study) {
 }
 
 // The best so far after more and more trials, as a small curve.
-function curveOf(values) {
-  if (!values || values.length < 2) return "";
+function curveOf(points) {
+  if (!points || points.length < 2) return "";
+  const values = points.map(([, value]) => value);
   const [low, high] = [Math.min(...values), Math.max(...values)];
   const place = (value, at) => `${(at / (values.length - 1) * 78 + 1).toFixed(1)},${(17 - (value - low) / (high - low || 1) * 16).toFixed(1)}`;
   const element = (tag, attributes) => {
@@ -63,23 +64,31 @@ function tick(study) {
   box.addEventListener("change", () => {
     if (!ticked.delete(address)) ticked.add(address);
     history.replaceState(null, "", "#" + new URLSearchParams([...ticked].map(address => ["study", address])));
-    compare();
+    attempt(box, compare);
   });
   return box;
 }
 
-const readLibrary = () => new Promise((done, failed) => {
-  document.head.append(make("script", { src: "/library.js", onload: done, onerror: () => failed(new Error("the figure cannot be drawn")) }));
-});
 let library = null;
+
+function readLibrary() {
+  const failed = () => {
+    library = null;
+    return new Error("the figures cannot be drawn: the library did not come");
+  };
+  library ??= new Promise((done, refuse) => {
+    document.head.append(make("script", { src: "/library.js", onload: done, onerror: () => refuse(failed()) }));
+  });
+  return library;
+}
 
 // A figure for each metric that the ticked studies go by.
 async function compare() {
-  const shown = studies.filter(study => ticked.has(addressOf(study)) && study.best);
+  const isShown = study => ticked.has(addressOf(study)) && study.best;
+  if (studies.some(isShown)) await readLibrary();
+  const shown = studies.filter(isShown);
   const frame = document.getElementById("together");
   frame.hidden = shown.length === 0;
-  if (frame.hidden) return;
-  await (library ??= readLibrary());
   const metrics = [...new Set(shown.map(study => study.best.metric))];
   const place = frame.lastElementChild;
   while (place.children.length > metrics.length) {
@@ -89,6 +98,7 @@ async function compare() {
   metrics.forEach((metric, at) => {
     if (!place.children[at]) place.append(make("div", { className: "figure", role: "img" }));
     const chart = echarts.getInstanceByDom(place.children[at]) || echarts.init(place.children[at]);
+    chart.resize();
     chart.setOption(bestOfEach(metric, shown.filter(study => study.best.metric === metric)), { notMerge: true });
   });
 }
@@ -99,14 +109,10 @@ function bestOfEach(metric, shown) {
     type: "value", scale: true, nameLocation: "middle", nameTextStyle: { color: colour("--faint") }, axisLabel: { color: colour("--faint") },
     splitLine: { lineStyle: { color: colour("--rule") } },
   };
-  const line = (study, at) => {
-    const last = study.curve.length - 1;
-    const points = study.curve.map((value, step) => [last ? Math.round(1 + step / last * (study.trials_ended - 1)) : study.trials_ended, value]);
-    return {
-      name: nameOf(study), type: "line", step: "end", symbolSize: 5, data: points,
-      color: `hsl(${(200 + at * 137.508) % 360} 60% ${colour("--trial-light")})`,
-    };
-  };
+  const line = (study, at) => ({
+    name: nameOf(study), type: "line", step: "end", symbolSize: 5, data: study.curve,
+    color: `hsl(${(200 + at * 137.508) % 360} 60% ${colour("--trial-light")})`,
+  });
   return {
     animation: false, aria: { enabled: true }, textStyle: { fontFamily: "inherit" },
     grid: { left: 74, right: 24, top: 40, bottom: 46 },
@@ -118,8 +124,8 @@ function bestOfEach(metric, shown) {
   };
 }
 
-addEventListener("resize", () => document.querySelectorAll("#together .figure").forEach(element => echarts.getInstanceByDom(element)?.resize()));
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => compare());
+addEventListener("resize", compare);
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", compare);
 
 const hasCluster = document.documentElement.dataset.cluster === "yes";
 const columns = [
