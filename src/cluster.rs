@@ -24,7 +24,7 @@ pub(crate) use client::Client;
 pub(crate) use client::studies::Steer;
 pub(crate) use distant::Distant;
 pub use error::ClusterError;
-pub(crate) use fetch::fetch;
+pub(crate) use fetch::{Extent, fetch};
 pub(crate) use records::RemoteStudy;
 pub(crate) use submission::{Blob, Submission, Upload};
 pub(crate) use watching::Watching;

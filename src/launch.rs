@@ -67,7 +67,12 @@ pub(crate) fn read_study(
 ) -> Result<StudyFile, Error> {
     let file = parsed(path, overrides, registry)?;
     if std::env::var_os(UPLOADS).is_some() {
-        refuse_programs(&file, registry)?;
+        if let Some(run) = file.known.first() {
+            refuse_own(&format!("search.known = {run:?}: expected nothing here"))?;
+        }
+        if let Some(program) = program_of(&file, registry) {
+            refuse_own(&format!("model.{program}: expected a family of models here"))?;
+        }
     }
     Ok(file)
 }
@@ -78,14 +83,9 @@ fn refuse_own(what: &str) -> Result<(), Error> {
     Err(Error::Unfit(format!("{what}: {help}")))
 }
 
-fn refuse_programs(file: &StudyFile, registry: &Registry) -> Result<(), Error> {
-    if let Some(run) = file.known.first() {
-        return refuse_own(&format!("search.known = {run:?}: expected nothing here"));
-    }
-    match file.models.families().find(|name| registry.is_program(name)) {
-        Some(program) => refuse_own(&format!("model.{program}: expected a family of models here")),
-        None => Ok(()),
-    }
+/// The kind of a model that is a program of the user.
+fn program_of<'a>(file: &'a StudyFile, registry: &Registry) -> Option<&'a str> {
+    file.models.families().find(|name| registry.is_program(name))
 }
 
 fn refuse_other_files(data: &DataSpec, uploads: &Path) -> Result<(), Error> {
@@ -336,6 +336,13 @@ pub(crate) fn workbench(
     blobs: Arc<BlobStore>,
     registry: &Registry,
 ) -> Result<Workbench, Error> {
+    if let Some(program) = program_of(file, registry)
+        && std::env::var_os(UPLOADS).is_some()
+    {
+        // It would have the rights of this process.
+        let why = "a node runs no programs for others; `wallaby fetch` brings the study to you";
+        return Err(Error::Unfit(format!("model.{program}: {why}")));
+    }
     let (devices, source) = (Devices::open(file.run.device)?, source_of(file, &blobs));
     let slots = slots_of(file, &devices);
     let bench = workbench_on(devices, Memory::granted(1), creation, facts, blobs, source, registry);

@@ -63,9 +63,13 @@ struct Site {
     memory: Memory,
     /// So many commands may run at once.
     permits: Arc<Semaphore>,
+    /// So many archives may be made or sent at once.
+    archives: Arc<Semaphore>,
 }
 
 const COMMANDS_MAX: usize = 8;
+
+const ARCHIVES_MAX: usize = 4;
 
 impl Site {
     /// The study that an address names: a run here, or one of the cluster. If both have the name,
@@ -137,6 +141,7 @@ impl Server {
             listeners: listeners.clone(),
             memory: memory.clone(),
             permits,
+            archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
         };
         serve(listener, None, site, guard.clone())?;
         Ok(Self { guard, listeners, memory, runs, has_browser: false })
@@ -215,6 +220,7 @@ impl Pages {
             listeners: Listeners::default(),
             memory: Memory::default(),
             permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
+            archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
         };
         serve(self.listener, self.encrypts, site, guard)
     }

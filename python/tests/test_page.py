@@ -322,18 +322,21 @@ class Page(unittest.TestCase):
             done = wallaby(*command)
             self.assertEqual(done.returncode, 0, done.stderr)
         self.assertTrue((self.folder / "fetched/best/model.safetensors").exists())
-        for path, file, rights in [
-            ("/studies/people/export?format=csv", "people/trials.csv", "viewer"),
-            ("/studies/people/run", "people/best/model.safetensors", "viewer"),
-            ("/backup", None, "admin"),
+        self.root = root
+        for path, file, needed in [
+            ("/api/v1/studies/people/export", "people/trials.csv", "viewer"),
+            ("/api/v1/studies/people/run", "people/best/model.safetensors", "viewer"),
+            ("/api/v1/backup", "end.json", "admin"),
         ]:
-            with self.subTest(path=path):
-                header = {"Authorization": f"Bearer {tokens[rights]}"}
-                request = urllib.request.Request(f"{root}/api/v1{path}", None, header)
-                with urllib.request.urlopen(request) as answer:
-                    with tarfile.open(fileobj=answer, mode="r|") as archive:
-                        files = archive.getnames()
-                self.assertTrue(file in files if file else files, files)
+            for role, token in tokens.items():
+                with self.subTest(path=path, role=role):
+                    header = {"Authorization": f"Bearer {token}"}
+                    if ROLES[role] < ROLES[needed]:
+                        self.assertEqual(self.status(path, None, header), 403)
+                        continue
+                    with urllib.request.urlopen(urllib.request.Request(root + path, None, header)) as answer:
+                        with tarfile.open(fileobj=answer, mode="r|") as archive:
+                            self.assertIn(file, archive.getnames())
         again = wallaby("submit", "people.toml", "--name", "again", "--data-of", "people", "--set", "study.seed=3")
         self.assertEqual(again.returncode, 0, again.stderr)
         self.assertIn("0 blobs", again.stdout)
@@ -366,6 +369,7 @@ class Page(unittest.TestCase):
             ({"Authorization": "Bearer " + "0" * len(self.token)}, 401),
             ({"Authorization": "Bearer " + self.token, "Origin": "http://elsewhere.example"}, 403),
             ({"Authorization": "Bearer " + self.token, "Host": "elsewhere.example"}, 421),
+            ({"Authorization": "Bearer " + self.token, "Sec-Fetch-Site": "same-site"}, 403),
             ({"Authorization": "Bearer " + self.token}, 200),
         ]:
             with self.subTest(headers=headers):

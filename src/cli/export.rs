@@ -33,7 +33,7 @@ pub(super) struct ExportArgs {
     #[command(flatten)]
     path: RunPath,
     /// The format of the tables, or the tool
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, default_value = "csv")]
     format: Format,
     /// The folder for the files [default: `export` in the run folder; for TensorBoard `tensorboard`]
     #[arg(long, value_name = "DIR")]

@@ -1,7 +1,7 @@
 //! `wallaby fetch STUDY DIR`.
 
 use super::{Outcome, report, show};
-use crate::cluster::{ClusterArgs, block_on, fetch as fetch_study};
+use crate::cluster::{ClusterArgs, Extent, block_on, fetch as fetch_study};
 use crate::description::bytes_text;
 use crate::error::Code;
 use clap::Args;
@@ -31,6 +31,9 @@ pub(super) struct FetchArgs {
     /// Leave out the data; `verify` then reads the original file
     #[arg(long)]
     no_data: bool,
+    /// Take the best model only if a node has it; do not train it again, nor test it
+    #[arg(long)]
+    stored: bool,
     /// Print a JSON object: study, run, records, bytes, ended
     #[arg(long)]
     json: bool,
@@ -38,7 +41,8 @@ pub(super) struct FetchArgs {
 
 pub(super) fn fetch(args: &FetchArgs, registry: &Registry) -> Outcome {
     let client = Arc::new(args.cluster.client()?);
-    let fetching = fetch_study(&client, &args.study, &args.dir, !args.no_data, registry, report);
+    let extent = Extent { data: !args.no_data, computed: !args.stored };
+    let fetching = fetch_study(&client, &args.study, &args.dir, extent, registry, report);
     let fetched = block_on(fetching)?;
     let dir = args.dir.display();
     if args.json {

@@ -35,8 +35,16 @@ pub(crate) struct Fetched {
     pub(crate) ended: bool,
 }
 
-/// Fetches a study into a folder that is new, or of the same study. Without `data`, partitions
-/// stay where they are: `verify` then reads the data from its source.
+/// How much of a study is fetched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Extent {
+    /// Also its partitions. Without them, `verify` reads the data from its source.
+    pub(crate) data: bool,
+    /// Also what this computer can make of it: its best model if no node has that, and the test of it.
+    pub(crate) computed: bool,
+}
+
+/// Fetches a study into a folder that is new, or of the same study.
 ///
 /// # Errors
 /// No answer, no such study, another study's folder, no room.
@@ -44,7 +52,7 @@ pub(crate) async fn fetch(
     client: &Arc<Client>,
     name: &str,
     path: &Path,
-    data: bool,
+    extent: Extent,
     registry: &Registry,
     warn: impl Fn(&str),
 ) -> Result<Fetched, Error> {
@@ -58,8 +66,8 @@ pub(crate) async fn fetch(
     replace_journal(&folder, &remote.entries).await?;
     let store = BlobStore::open(&folder.blobs())?;
     let manifest = &study.creation.manifest;
-    let rows = manifest.blobs().map(|blob| blob.digest).filter(|_| data);
-    let test = manifest.test.map(|blob| blob.digest).filter(|_| !data);
+    let rows = manifest.blobs().map(|blob| blob.digest).filter(|_| extent.data);
+    let test = manifest.test.map(|blob| blob.digest).filter(|_| !extent.data && extent.computed);
     let best = study.best().map(|(_, best)| best.state);
     let wanted = best.into_iter().chain(test).chain(rows);
     let brought = bring(client, wanted, &store, Some(&warn)).await?;
@@ -76,7 +84,7 @@ pub(crate) async fn fetch(
     let ended = matches!(study.phase, Phase::Ended(_));
     let records = remote.entries.len();
     // What follows computes, and speaks to nobody.
-    leave_results(folder, &lock, registry, ended, warn)?;
+    leave_results(folder, &lock, registry, (ended, extent.computed), warn)?;
     Ok(Fetched { records, bytes: brought.bytes, ended })
 }
 
@@ -130,13 +138,19 @@ fn leave_results(
     folder: RunFolder,
     lock: &Lock,
     registry: &Registry,
-    ended: bool,
+    (ended, computed): (bool, bool),
     warn: impl Fn(&str),
 ) -> Result<(), Error> {
     let recorded = Recorded::read_locked(folder, lock)?;
     let (folder, study, facts) = (&recorded.folder, &recorded.study, recorded.facts()?);
     write_tables(folder, study, &facts)?;
-    if study.best().is_some() {
+    let best = study.best().map(|(_, best)| best.state);
+    if let Some(best) = best.filter(|_| !computed) {
+        match BlobStore::open(&folder.blobs())?.get(&best) {
+            Ok(state) => write_best(folder, study, &facts, &state)?,
+            Err(_) => warn("the best model is on no node; `wallaby fetch` trains it again"),
+        }
+    } else if best.is_some() {
         let file = recorded.study_file(registry)?;
         let blobs = Arc::new(BlobStore::open(&folder.blobs())?);
         let bench = Arc::new(workbench(&study.creation, &file, &facts, blobs, registry)?);

@@ -66,22 +66,27 @@ pub(super) async fn answer(
             })
             .map_err(|error| Problem::of_error(&error));
     }
-    let permit = tokio::time::timeout(PATIENCE, Arc::clone(&site.permits).acquire_owned()).await;
-    let Ok(Ok(_permit)) = permit else {
+    let permits = if call.answer == Answer::Written { &site.archives } else { &site.permits };
+    let permit = tokio::time::timeout(PATIENCE, Arc::clone(permits).acquire_owned()).await;
+    let Ok(Ok(permit)) = permit else {
         let words = "too much is asked at once, expected less".to_owned();
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, words));
     };
     let work = move || match call.answer {
         Answer::Written => {
-            let parent = if site.is_node { site.runs.to_path_buf() } else { std::env::temp_dir() };
-            let place = Place::new(&parent, out.as_deref()).map_err(|it| Problem::of_error(&it))?;
+            let place = Place::new(&site.runs, out.as_deref(), permit);
+            let place = place.map_err(|error| Problem::of_error(&error))?;
             let path = place.path.display().to_string();
             let argument = |it: String| if it == OUT { path.clone() } else { it };
             let arguments: Vec<String> = arguments.into_iter().map(argument).collect();
-            run(call.answer, &site, &visitor, &arguments, &input)?;
-            Ok(place.send())
+            let remarks = run(call.answer, &site, &visitor, &arguments, &input)?;
+            Ok((remarks.headers().clone(), place.send()).into_response())
         }
-        _ => run(call.answer, &site, &visitor, &arguments, &input),
+        _ => {
+            // Whoever has asked may be gone before the command is.
+            let _permit = permit;
+            run(call.answer, &site, &visitor, &arguments, &input)
+        }
     };
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(failed(error)))
 }
@@ -294,7 +299,7 @@ fn run(
         _ => String::from_utf8_lossy(&output.stdout).into_owned(),
     };
     Ok(match answer {
-        Answer::Said | Answer::Begun | Answer::Written => said(&text, &words),
+        Answer::Said | Answer::Begun => said(&text, &words),
         Answer::Object | Answer::List => ([JSON], text).into_response(),
         Answer::Lines => {
             let lines: Vec<&str> = text.lines().collect();
@@ -306,6 +311,11 @@ fn run(
             ([kind, (header::CONTENT_DISPOSITION, name)], output.stdout).into_response()
         }
         Answer::Text => ([PLAIN], text).into_response(),
+        Answer::Written => {
+            let plain = |letter| if matches!(letter, ' '..='~') { letter } else { ' ' };
+            let words: String = words.trim().chars().map(plain).collect();
+            ([("remarks", words)], ()).into_response()
+        }
     })
 }
 

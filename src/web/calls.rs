@@ -216,7 +216,7 @@ pub(super) static CALLS: [Call; 39] = [
         Answer::File,
     ),
     Call {
-        options: &[("format", "csv, parquet, json or tensorboard")],
+        options: &[("format", "csv (if nothing is said), parquet, json or tensorboard")],
         ..question(
             "exportTables",
             "/studies/{study}/export",
@@ -229,7 +229,7 @@ pub(super) static CALLS: [Call; 39] = [
         "fetchStudy",
         "/studies/{study}/run",
         "A run folder made of a study of the cluster, without its data, as a tar archive",
-        "fetch {study} {out} --no-data",
+        "fetch {study} {out} --no-data --stored",
         Answer::Written,
     ),
     question(
@@ -306,7 +306,7 @@ pub(super) static CALLS: [Call; 39] = [
         ..order(
             "deleteStudy",
             "/studies/{study}/delete",
-            "Deletes a study that has ended, with its results; in a cluster also its data",
+            "Deletes a study that does not run, with its results; one of a cluster must have ended",
             "clean --all {study} --yes",
             Answer::Said,
         )

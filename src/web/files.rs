@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
+use tokio::task::block_in_place;
 use wallaby_core::cluster::user::Rights;
 
 /// Their folder among the runs.
@@ -54,7 +55,7 @@ async fn keep(
     let folder = site.runs.join(FOLDER);
     std::fs::create_dir_all(&folder).map_err(failed)?;
     if site.is_node {
-        remove_old(&folder);
+        block_in_place(|| remove_old(&folder));
     }
     let mut file = tempfile::NamedTempFile::new_in(&folder).map_err(failed)?;
     let (mut digest, mut length) = (blake3::Hasher::new(), 0);
@@ -67,8 +68,12 @@ async fn keep(
                 let words = "expected at most 4 GB; `wallaby submit` brings larger data";
                 return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, words.to_owned()));
             }
-            digest.update(&bytes);
-            file.write_all(&bytes).map_err(failed)?;
+            // Others are answered meanwhile, however slow the disk is.
+            let written = block_in_place(|| {
+                digest.update(&bytes);
+                file.write_all(&bytes)
+            });
+            written.map_err(failed)?;
         }
     }
     let folder = folder.join(&digest.finalize().to_hex()[..16]);

@@ -6,7 +6,7 @@ use super::Served;
 use super::problem::Problem;
 use crate::cluster::Client;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Json, Response};
 use serde_json::json;
@@ -105,7 +105,7 @@ impl Guard {
     }
 
     /// Whether a request comes by a name that leads here, from a page that came from here.
-    fn check_origin(&self, headers: &HeaderMap) -> Result<(), Problem> {
+    fn check_origin(&self, path: &str, headers: &HeaderMap) -> Result<(), Problem> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let host = text(header::HOST).unwrap_or_default();
         let own = ["127.0.0.1", "localhost"].map(|name| format!("{name}:{}", self.port));
@@ -115,7 +115,11 @@ impl Guard {
         }
         let origin =
             text(header::ORIGIN).map(|origin| origin.rsplit('/').next().unwrap_or_default());
-        match origin.is_none_or(|origin| origin == host) {
+        // Pictures and links ask without an origin, but browsers say where these stand.
+        let place =
+            text(HeaderName::from_static("sec-fetch-site")).filter(|_| path.starts_with("/api/"));
+        let is_own = place.is_none_or(|place| ["same-origin", "none"].contains(&place));
+        match is_own && origin.is_none_or(|origin| origin == host) {
             true => Ok(()),
             false => {
                 let words = "pages of others may not ask here".to_owned();
@@ -194,7 +198,7 @@ impl Guard {
     }
 
     /// Has the browser keep a token.
-    fn keep(&self, token: &str) -> (header::HeaderName, String) {
+    fn keep(&self, token: &str) -> (HeaderName, String) {
         let secure = if self.encrypts { "; Secure" } else { "" };
         let cookie = format!("{}{token}; Path=/; HttpOnly; SameSite=Lax{secure}", self.cookie());
         (header::SET_COOKIE, cookie)
@@ -252,7 +256,7 @@ pub(super) async fn check(
         let anybody = [(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")];
         return Ok((anybody, guard.answer(nonce).unwrap_or_default()).into_response());
     }
-    guard.check_origin(request.headers())?;
+    guard.check_origin(request.uri().path(), request.headers())?;
     match request.uri().path() {
         "/logout" => {
             let (name, _) = guard.keep("");

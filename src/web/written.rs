@@ -9,8 +9,12 @@ use bytes::Bytes;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
+use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tar::Builder;
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{Sender, channel};
 use wallaby_actors::pieces::Pieces;
 
@@ -20,9 +24,13 @@ pub(super) const OUT: &str = "{out}";
 /// So much is sent at a time.
 const PIECE_BYTES: usize = 256 << 10;
 
+/// Who takes nothing for so long gets no more.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 /// A place for one file or folder, gone when it was sent.
 pub(super) struct Place {
     _scratch: Scratch,
+    _permit: OwnedSemaphorePermit,
     pub(super) path: PathBuf,
 }
 
@@ -31,12 +39,16 @@ impl Place {
     ///
     /// # Errors
     /// What the system says.
-    pub(super) fn new(parent: &Path, study: Option<&str>) -> Result<Self, Error> {
+    pub(super) fn new(
+        parent: &Path,
+        study: Option<&str>,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<Self, Error> {
         let scratch = Scratch::new(parent)?;
         let folder = scratch.join("out");
         std::fs::create_dir(&folder).map_err(|source| Error::file(&folder, source))?;
         let name = study.map(Path::new).and_then(Path::file_name).unwrap_or(OsStr::new("cluster"));
-        Ok(Self { path: folder.join(name), _scratch: scratch })
+        Ok(Self { path: folder.join(name), _scratch: scratch, _permit: permit })
     }
 
     /// The file, or the folder as an archive.
@@ -49,9 +61,12 @@ impl Place {
             (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar\"")),
         ];
         let (sender, pieces) = channel(4);
+        let connection = Connection { sender: sender.clone(), runtime: Handle::current() };
         std::thread::spawn(move || {
-            if let Err(error) = self.write_to(Connection(sender.clone())) {
-                // Whoever asked is told by that the answer breaks off, if they are still there.
+            let sent = self.write_to(connection);
+            drop(self);
+            if let Err(error) = sent {
+                // By that the answer breaks off, for whoever is still there.
                 let _ = sender.blocking_send(Err(error));
             }
         });
@@ -61,7 +76,8 @@ impl Place {
     fn write_to(&self, connection: Connection) -> io::Result<()> {
         let mut out = BufWriter::with_capacity(PIECE_BYTES, connection);
         if self.path.is_dir() {
-            let mut archive = Builder::new(&mut out);
+            // When it is dropped it writes an end, as if nothing was missing.
+            let mut archive = ManuallyDrop::new(Builder::new(&mut out));
             archive.append_dir_all(self.path.file_name().unwrap_or_default(), &self.path)?;
             archive.finish()?;
         } else {
@@ -71,11 +87,15 @@ impl Place {
     }
 }
 
-struct Connection(Sender<io::Result<Bytes>>);
+struct Connection {
+    sender: Sender<io::Result<Bytes>>,
+    runtime: Handle,
+}
 
 impl Write for Connection {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
+        let piece = Ok(Bytes::copy_from_slice(bytes));
+        let sent = self.runtime.block_on(self.sender.send_timeout(piece, PATIENCE));
         sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
