@@ -2,8 +2,8 @@
 //! what it is.
 
 use crate::launch::Understood;
+use crate::printed::{Checked, Column};
 use crate::table::aligned;
-use serde_json::{Value as Json, json};
 use wallaby_core::value::Value;
 use wallaby_data::{ColumnSummary, DataPlan, Task};
 use wallaby_train::program::FOLDER;
@@ -39,24 +39,24 @@ pub(crate) fn data_table(understood: &Understood) -> String {
     )
 }
 
-/// The same for programs.
-pub(crate) fn data_json(understood: &Understood) -> Json {
+/// The same for programs, with what is searched.
+pub(crate) fn checked(understood: &Understood, search: String) -> Checked {
     let Some(plan) = &understood.plan else {
-        return json!({"source": of_program(understood), "columns": []});
+        return Checked { source: of_program(understood), search, ..Checked::default() };
     };
-    let column = |column: ColumnSummary| {
-        json!({
-            "name": column.name, "holds": column.holds, "missing": column.missing,
-            "becomes": column.becomes,
-        })
-    };
-    let columns: Vec<Json> = plan.columns().into_iter().map(column).collect();
-    // Without them the rest is as true.
-    let first = plan.first_rows(FIRST_ROWS).unwrap_or_default();
-    json!({
-        "first": first, "source": plan.source.to_string(), "columns": columns, "target": plan.problem.target,
-        "task": task(plan), "why": plan.why, "rows": plan.rows(),
-    })
+    let column =
+        |ColumnSummary { name, holds, missing, becomes }| Column { name, holds, missing, becomes };
+    Checked {
+        source: plan.source.to_string(),
+        columns: plan.columns().into_iter().map(column).collect(),
+        // Without them the rest is as true.
+        first: plan.first_rows(FIRST_ROWS).unwrap_or_default(),
+        target: plan.problem.target.clone(),
+        task: Some(task(plan)),
+        why: Some(plan.why.clone()),
+        rows: Some(plan.rows()),
+        search,
+    }
 }
 
 fn target(plan: &DataPlan) -> &str {

@@ -4,6 +4,7 @@
 use crate::error::Error;
 use crate::moment;
 use crate::overview::{Progress, State};
+use crate::printed::{self, Sizes};
 use crate::progress::{duration, end_word, number};
 use crate::ranking::without_best;
 use crate::recorded::{Facts, Recorded};
@@ -27,14 +28,6 @@ pub(crate) struct Description<'a> {
     state: State,
     progress: Progress,
     sizes: Sizes,
-}
-
-/// Bytes on disk.
-struct Sizes {
-    journal: u64,
-    blobs: u64,
-    blob_count: u64,
-    whole: u64,
 }
 
 impl<'a> Description<'a> {
@@ -183,22 +176,11 @@ impl<'a> Description<'a> {
     }
 
     /// For scripts.
-    pub(crate) fn json(&self) -> Json {
+    pub(crate) fn printed(&self) -> printed::Study {
         let (recorded, study) = (self.recorded, &self.recorded.study);
         let manifest = &study.creation.manifest;
         let document: Json = serde_json::from_str(&study.creation.document).unwrap_or(Json::Null);
-        let (done, all) = study.extent();
         let weights = results::weights_digest(&recorded.folder);
-        let sizes = recorded.distant.is_none().then(|| {
-            json!({
-                "journal": self.sizes.journal, "blobs": self.sizes.blobs,
-                "blob_count": self.sizes.blob_count, "whole": self.sizes.whole,
-            })
-        });
-        let process = match &self.state {
-            State::Running(process) => process.parse::<u32>().ok(),
-            _ => None,
-        };
         let causes = recorded.distant.iter().flat_map(|distant| &distant.info.causes);
         let causes: Vec<String> =
             causes.map(|cause| format!("{}; {}", cause.words, cause.help)).collect();
@@ -207,34 +189,35 @@ impl<'a> Description<'a> {
             (_, Phase::Ended(Conclusion::Cancelled)) => Some("it was cancelled".to_owned()),
             _ => (!causes.is_empty()).then(|| causes.join("\n")),
         };
-        json!({
-            "run": recorded.title(),
-            "study": study.creation.spec.name,
-            "fingerprint": study.creation.fingerprint.to_string(),
-            "state": self.state.word(),
-            "process": process,
-            "why": why,
-            "done": done / all.max(1.0),
-            "units": study.commits,
-            "trials": self.progress.trials,
-            "epochs": study.creation.spec.budget.epochs,
-            "trials_by_end": self.ends(),
-            "best": recorded.best_json(weights),
-            "importance": study.importance(),
-            "data": {
-                "rows": manifest.partitions.iter().map(|partition| partition.rows).sum::<u64>(),
-                "partitions": manifest.partitions.len(),
-                "validation_rows": manifest.validation.rows,
-                "problem": self.facts.problem,
+        let owned = |(name, share): (&str, f64)| (name.to_owned(), share);
+        printed::Study {
+            run: recorded.title(),
+            study: study.creation.spec.name.clone(),
+            fingerprint: study.creation.fingerprint.to_string(),
+            state: self.state.word(),
+            process: self.state.process(),
+            why,
+            done: self.progress.done,
+            units: study.commits,
+            trials: self.progress.trials,
+            epochs: study.creation.spec.budget.epochs,
+            trials_by_end: self.ends(),
+            best: recorded.best_trial(weights),
+            importance: study.importance().map(|shares| shares.into_iter().map(owned).collect()),
+            data: printed::Data {
+                rows: manifest.partitions.iter().map(|partition| partition.rows).sum(),
+                partitions: manifest.partitions.len(),
+                validation_rows: manifest.validation.rows,
+                problem: json!(self.facts.problem),
             },
-            "document": document,
-            "label": recorded.label(),
-            "priority": recorded.distant.as_ref().map(|distant| distant.info.priority),
-            "began": moment::iso(self.progress.began),
-            "last": moment::iso(self.progress.last),
-            "seconds": study.active_millis as f64 / 1000.0,
-            "sizes": sizes,
-        })
+            document,
+            label: recorded.label(),
+            priority: recorded.distant.as_ref().map(|distant| distant.info.priority),
+            began: moment::iso(self.progress.began),
+            last: moment::iso(self.progress.last),
+            seconds: self.progress.seconds,
+            sizes: recorded.distant.is_none().then_some(self.sizes),
+        }
     }
 }
 

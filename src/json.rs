@@ -1,9 +1,15 @@
 //! Core's values as JSON, for everything that scripts read.
 
 use crate::study_file::node::{Content, Node};
+use serde::Serialize;
 use serde_json::{Map, Number, Value as Json, json};
 use std::collections::BTreeMap;
 use wallaby_core::value::{Config, Value};
+
+/// As commands print it: a field a line, in the order of the alphabet.
+pub(crate) fn text(value: impl Serialize) -> String {
+    format!("{:#}\n", json!(value))
+}
 
 /// A hyper-parameter's value.
 pub(crate) fn value(value: &Value) -> Json {

@@ -42,6 +42,7 @@ mod open_run;
 mod orders;
 mod overview;
 mod predict;
+mod printed;
 mod progress;
 mod ranking;
 mod recorded;

@@ -3,10 +3,10 @@
 
 use crate::error::Error;
 use crate::moment;
+use crate::printed::{ListedBest, ListedStudy};
 use crate::progress::pause_words;
 use crate::recorded::Recorded;
 use crate::run_folder::{FolderError, RunFolder};
-use serde_json::{Value as Json, json};
 use std::io::ErrorKind;
 use std::path::Path;
 use wallaby_actors::journal::JournalError;
@@ -37,6 +37,14 @@ impl State {
             State::Paused(_) => "paused",
             State::Interrupted => "interrupted",
             State::Unreadable(_) => "unreadable",
+        }
+    }
+
+    /// The process that has the run.
+    pub(crate) fn process(&self) -> Option<u32> {
+        match self {
+            State::Running(process) => process.parse().ok(),
+            _ => None,
         }
     }
 
@@ -127,39 +135,35 @@ impl Overview {
     }
 
     /// For scripts.
-    pub(crate) fn json(&self) -> Json {
-        let process = match &self.state {
-            State::Running(process) => process.parse::<u32>().ok(),
-            _ => None,
-        };
+    pub(crate) fn printed(&self) -> ListedStudy {
         let why = match &self.state {
-            State::Unreadable(why) | State::Paused(why) => Some(why),
+            State::Unreadable(why) | State::Paused(why) => Some(why.clone()),
             _ => None,
         };
         let progress = self.progress.as_ref();
         let best = progress.and_then(|progress| {
             let (trial, objective) = progress.best?;
-            Some(json!({"trial": trial, "objective": objective, "metric": progress.metric}))
+            Some(ListedBest { trial, objective, metric: progress.metric.clone() })
         });
-        json!({
-            "run": self.folder.path().to_string_lossy(),
-            "study": self.study,
-            "cluster": false,
-            "state": self.state.word(),
-            "process": process,
-            "why": why,
-            "trials_ended": progress.map(|progress| progress.ended),
-            "trials": progress.map(|progress| progress.trials),
-            "done": progress.map(|progress| progress.done),
-            "seconds": progress.map(|progress| progress.seconds),
-            "best": best,
-            "curve": progress.map(|progress| &progress.curve),
-            "label": self.folder.label(),
-            "priority": null,
-            "slots": null,
-            "began": progress.map(|progress| moment::iso(progress.began)),
-            "last": progress.map(|progress| moment::iso(progress.last)),
-        })
+        ListedStudy {
+            run: self.folder.path().display().to_string(),
+            study: self.study.clone(),
+            cluster: false,
+            state: self.state.word(),
+            process: self.state.process(),
+            why,
+            trials_ended: progress.map(|progress| progress.ended as u64),
+            trials: progress.map(|progress| progress.trials),
+            done: progress.map(|progress| progress.done),
+            seconds: progress.map(|progress| progress.seconds),
+            best,
+            curve: progress.map(|progress| progress.curve.clone()),
+            label: self.folder.label(),
+            priority: None,
+            slots: None,
+            began: progress.map(|progress| moment::iso(progress.began)),
+            last: progress.map(|progress| moment::iso(progress.last)),
+        }
     }
 }
 

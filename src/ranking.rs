@@ -3,6 +3,7 @@
 use crate::progress::{end_word, number};
 use crate::sheet::{Cell, Sheet};
 use crate::table::{aligned, fitting};
+use schemars::{Schema, SchemaGenerator, json_schema};
 use std::collections::BTreeSet;
 use wallaby_core::ids::TrialId;
 use wallaby_core::record::End;
@@ -89,6 +90,27 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> Sheet {
     let ranking = study.ranking().into_iter().enumerate();
     let rows = ranking.map(|(at, trial)| cells(at + 1, trial, &metrics, &names)).collect();
     Sheet { columns, rows }
+}
+
+/// What [`trials`] is as JSON. No type can say it, since the columns depend on the study.
+pub(crate) fn trials_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({"type": "array", "items": {
+        "title": "Trial",
+        "description": "Also has each metric of its best epoch, and `config.NAME` for each parameter",
+        "type": "object",
+        "properties": {
+            "rank": {"type": "integer"},
+            "trial": {"type": "integer"},
+            "from": {"type": ["integer", "null"], "description": "The trial from whose state it went on"},
+            "end": {"type": "string", "description": "How it has ended, in a word"},
+            "epochs": {"type": "integer"},
+            "objective": {"type": ["number", "null"]},
+            "best_epoch": {"type": ["integer", "null"]},
+            "state": {"type": ["string", "null"], "description": "The hash of its last checkpoint"},
+            "failure": {"type": ["string", "null"]},
+        },
+        "required": ["rank", "trial", "from", "end", "epochs", "objective", "best_epoch", "state", "failure"],
+    }})
 }
 
 /// The names of what is set for a trial.

@@ -4,12 +4,12 @@ use crate::cluster::{Distant, RemoteStudy};
 use crate::code::Code;
 use crate::error::Error;
 use crate::open_run::THE_STUDY;
-use crate::results::best_json;
+use crate::printed::BestTrial;
+use crate::results::best_trial;
 use crate::run_folder::{FolderError, Lock, RunFolder};
 use crate::scratch::Scratch;
 use crate::study_file::StudyFile;
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
 use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_actors::history::entries_of;
@@ -199,12 +199,9 @@ impl Recorded {
     }
 
     /// The best trial for scripts; a study of a cluster has its weights nowhere yet.
-    pub(crate) fn best_json(&self, weights: Option<Digest>) -> Option<Json> {
-        let mut best = best_json(&self.folder, &self.study, weights, None)?;
-        if let (Some(_), Some(fields)) = (&self.distant, best.as_object_mut()) {
-            fields.insert("weights".to_owned(), Json::Null);
-        }
-        Some(best)
+    pub(crate) fn best_trial(&self, weights: Option<Digest>) -> Option<BestTrial> {
+        let best = best_trial(&self.folder, &self.study, weights)?;
+        Some(BestTrial { weights: best.weights.filter(|_| self.distant.is_none()), ..best })
     }
 
     /// Brings the state of the best trial here, if it is elsewhere.

@@ -13,6 +13,7 @@ mod units;
 mod view;
 
 use crate::recorded::Facts;
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wallaby_core::cluster::label::Label;
@@ -55,8 +56,9 @@ const SCRIPTS: [&str; 14] = [
 ];
 
 /// Everything that the page shows.
-#[derive(Serialize)]
-struct Content {
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Figures")]
+pub(crate) struct Content {
     name: String,
     wallaby: &'static str,
     metric: String,
@@ -83,7 +85,7 @@ struct Content {
 }
 
 /// An objective.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct Goal {
     metric: String,
     maximize: bool,

@@ -3,6 +3,7 @@
 use crate::best_model::kept_test;
 use crate::error::Error;
 use crate::json;
+use crate::printed::BestTrial;
 use crate::progress::metrics_csv;
 use crate::ranking::{best_result, trials};
 use crate::recorded::Facts;
@@ -69,55 +70,60 @@ pub(crate) fn write_best(
         folder.write(&format!("{CODE}/{path}"), text.as_bytes())?;
     }
     let weights = Digest::of(&model.bytes);
-    if let Some(description) = best_json(folder, study, Some(weights), Some(facts)) {
-        let text = serde_json::to_string_pretty(&description).expect("texts and numbers are JSON");
-        folder.write(CONFIG, (text + "\n").as_bytes())?;
+    if let Some(description) = for_use_elsewhere(folder, study, weights, facts) {
+        folder.write(CONFIG, json::text(description).as_bytes())?;
     }
     Ok(())
 }
 
-/// The best trial for scripts. With `facts`, also what is needed to use the weights elsewhere.
-pub(crate) fn best_json(
+/// The best trial for scripts.
+pub(crate) fn best_trial(
     folder: &RunFolder,
     study: &Study,
     weights: Option<Digest>,
-    facts: Option<&Facts>,
-) -> Option<Json> {
+) -> Option<BestTrial> {
     let (id, best) = study.best()?;
     let trial = study.trial(id)?;
     let spec = &study.creation.spec;
     // Whoever passes it on wants what a program was given.
     let mut config = trial.config.clone();
     config.retain(|name, _| !is_about_program(&trial.config, name));
-    let mut object = json!({
-        "study": spec.name,
-        "trial": id.0,
-        "epoch": best.epoch.0,
-        "objective": best.value,
-        "metric": spec.objective.metric,
-        "direction": format!("{:?}", spec.objective.direction).to_lowercase(),
-        "metrics": best_result(trial).map(|result| json::metrics(&result.metrics)),
-        "test": kept_test(folder),
-        "family": family_of(&trial.config),
-        "config": json::config(&config),
-        "weights": model_file(folder).map(|path| path.display().to_string()),
-        "weights_blake3": weights.map(|digest| digest.to_string()),
-        "state_blake3": best.state.to_string(),
-    });
-    if let (Some(facts), Some(fields)) = (facts, object.as_object_mut()) {
-        let name = model_file(folder).and_then(|path| Some(path.file_name()?.to_str()?.to_owned()));
-        fields.insert("weights".to_owned(), json!(name));
-        fields.insert("problem".to_owned(), json!(facts.problem));
-        fields.insert("transform".to_owned(), json!(facts.transform));
-        if let (Some(class), Some(folder)) = (trial.config.get("class"), trial.config.get(FOLDER)) {
-            // Beside this file, if it came from elsewhere.
-            let folder = if facts.code.is_empty() { json::value(folder) } else { json!("code") };
-            let data = described(&facts.problem);
-            let python = json!({"class": json::value(class), "folder": folder, "data": data});
-            fields.insert("python".to_owned(), python);
-        }
+    Some(BestTrial {
+        study: spec.name.clone(),
+        trial: id.0,
+        epoch: best.epoch.0,
+        objective: best.value,
+        metric: spec.objective.metric.clone(),
+        direction: format!("{:?}", spec.objective.direction).to_lowercase(),
+        metrics: best_result(trial).map(|result| result.metrics.clone()),
+        test: kept_test(folder),
+        family: family_of(&trial.config).map(str::to_owned),
+        config: json::config(&config),
+        weights: model_file(folder).map(|path| path.display().to_string()),
+        weights_blake3: weights.map(|digest| digest.to_string()),
+        state_blake3: best.state.to_string(),
+    })
+}
+
+/// The best trial, with all that another program needs to use its weights.
+fn for_use_elsewhere(
+    folder: &RunFolder,
+    study: &Study,
+    weights: Digest,
+    facts: &Facts,
+) -> Option<Json> {
+    let config = &study.trial(study.best()?.0)?.config;
+    let name = model_file(folder).and_then(|path| Some(path.file_name()?.to_str()?.to_owned()));
+    let mut best = json!(BestTrial { weights: name, ..best_trial(folder, study, Some(weights))? });
+    best["problem"] = json!(facts.problem);
+    best["transform"] = json!(facts.transform);
+    if let (Some(class), Some(folder)) = (config.get("class"), config.get(FOLDER)) {
+        // Beside this file, if it came from elsewhere.
+        let folder = if facts.code.is_empty() { json::value(folder) } else { json!("code") };
+        let data = described(&facts.problem);
+        best["python"] = json!({"class": json::value(class), "folder": folder, "data": data});
     }
-    Some(object)
+    Some(best)
 }
 
 /// The file of the best model, if there is one.

@@ -4,9 +4,11 @@
 //! mean the same and say the same words. `web/calls.rs` lists the calls; the description for programs follows from it.
 
 mod answers;
+mod call;
 mod calls;
 mod changes;
 mod cluster;
+mod field;
 mod files;
 mod guard;
 mod memory;
@@ -91,9 +93,19 @@ impl Site {
         }
         Err(Problem::not_found(format!("{} has no run {name:?}", self.runs.display())))
     }
+
+    /// Refuses a study of the cluster that is not there.
+    async fn find(&self, study: &Named) -> Result<(), Problem> {
+        if let Some(cluster) = self.cluster.as_ref().filter(|_| study.is_remote) {
+            let found = cluster.client.study(&study.text).await;
+            found.map_err(|error| Problem::of_error(&error.into()))?;
+        }
+        Ok(())
+    }
 }
 
 /// A study as commands call it.
+#[derive(Clone)]
 struct Named {
     /// Its run folder, or its name in the cluster.
     text: String,

@@ -125,7 +125,7 @@ fn the_rotation_is_a_cycle_that_starts_at_the_trial_modulo_the_partitions() {
     assert_eq!(order(2, 4), [2, 3, 0, 1]);
     assert_eq!(order(7, 4), [3, 0, 1, 2]);
     assert_eq!(order(9, 1), [0]);
-    assert_eq!(order(9, 0), []);
+    assert!(order(9, 0).is_empty());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The small newtypes that name things: trials, epochs, partitions, nodes, slots, blobs.
 //! Nothing here decides; an id is never computed from another kind of id.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;
@@ -10,8 +11,10 @@ macro_rules! number {
         $(#[$doc])*
         #[derive(
             Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+            JsonSchema,
         )]
         #[serde(transparent)]
+        #[schemars(inline)]
         pub struct $name(pub $repr);
 
         impl fmt::Display for $name {
@@ -55,7 +58,9 @@ number!(
 );
 
 /// One compute device of a node; a slot runs at most one unit at a time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 pub struct SlotId {
     /// The node that owns the device.
     pub node: NodeId,

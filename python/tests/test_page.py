@@ -376,14 +376,45 @@ class Page(unittest.TestCase):
                 self.assertEqual(self.status("/api/v1/studies", None, headers), status)
 
     def test_every_answer_is_as_described(self):
+        import schemathesis
+
         [root] = self.begin_nodes(1)
         token = self.wallaby("user", "add", "ann", "--role", "admin").strip()
-        command = [os.path.join(os.path.dirname(sys.executable), "schemathesis"), "run", "--max-examples", "10"]
+        headers = {"Authorization": f"Bearer {token}"}
+        address = f"{root}/api/v1/openapi.json"
+        described = schemathesis.openapi.from_url(address, headers=headers)
+
+        def ask(operation, **given):
+            answer = operation.Case(**given).call(headers=headers, timeout=60)
+            self.assertEqual(answer.status_code, 200, answer.content)
+            operation.validate_response(answer)
+            return answer
+
+        # Every question once, about a study that is there.
+        upload = described["/files/{name}"]["POST"]
+        path = ask(upload, path_parameters={"name": "people.csv"}, body=DATA.encode()).json()["path"]
+        file = f'[study]\nname = "people"\n[data]\npath = "{path}"\ntarget = "group"\n[budget]\nepochs = 2\n'
+        ask(described["/check"]["POST"], body={"file": file})
+        ask(described["/studies"]["POST"], body={"file": file})
+        self.wallaby("wait", "people")
+        known = {"study": "people", "trial": json.loads(self.wallaby("best", "people", "--json"))["trial"]}
+        for path, methods in described.raw_schema["paths"].items():
+            # Events have no end, a node shows no devices, and only programs print something.
+            if "get" in methods and not path.endswith(("/changes", "/devices", "/log")):
+                with self.subTest(path=path):
+                    ask(described[path]["GET"], path_parameters=known)
+
+        # Then whatever it can think of: about any study, and about this one.
+        command = [os.path.join(os.path.dirname(sys.executable), "schemathesis"), "run", address]
+        command += ["--max-examples", "10", "--generation-deterministic", "-H", f"Authorization: Bearer {token}"]
         # That a study file has mistakes is more than a description of texts can tell.
-        command += ["--exclude-checks", "positive_data_acceptance", "-H", f"Authorization: Bearer {token}"]
-        command += [f"{root}/api/v1/openapi.json"]
-        done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True)
-        self.assertEqual(done.returncode, 0, done.stdout)
+        command += ["--exclude-checks", "positive_data_acceptance", "--exclude-path-regex", "/changes$"]
+        only = ["--include-path-regex", "study}(?!/(delete|cancel))"]
+        for settings, more in [("", []), ('[parameters]\n"path.study" = "people"\n', only)]:
+            (self.folder / "schemathesis.toml").write_text(settings)
+            done = subprocess.run(command + more, cwd=self.folder, capture_output=True, text=True)
+            self.assertEqual(done.returncode, 0, done.stdout)
+            print(done.stdout[done.stdout.rfind("API Operations") :])
 
 
 if __name__ == "__main__":

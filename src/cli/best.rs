@@ -5,7 +5,7 @@ use crate::error::{Code, Error};
 use crate::recorded::Recorded;
 use crate::results::{weights_digest, write_best};
 use clap::Args;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use wallaby_actors::blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_train::exported;
@@ -32,7 +32,7 @@ pub(super) fn best(args: &BestArgs) -> Outcome {
     let none = || Error::NoResult { run: recorded.title().into(), why: String::new() };
     // The weights of a run that is under way are those of its last rest.
     let weights = weights_digest(&recorded.folder).filter(|_| recorded.in_use.is_none());
-    let best = recorded.best_json(weights).ok_or_else(none)?;
+    let best = json!(recorded.best_trial(weights).ok_or_else(none)?);
     show(&if args.json { format!("{best:#}\n") } else { lines(&best) });
     Ok(Code::Done)
 }

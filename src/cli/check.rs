@@ -5,8 +5,9 @@ use super::submit::with_data_of;
 use super::{Outcome, Overrides, report, show};
 use crate::advice::doubts;
 use crate::cluster::ClusterArgs;
-use crate::data_table::{data_json, data_table};
+use crate::data_table::{checked, data_table};
 use crate::error::{Code, Error};
+use crate::json;
 use crate::launch::{Understood, read_study, understand};
 use crate::study_file::search_words;
 use crate::too_large::too_large;
@@ -50,9 +51,7 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> Outcome {
     }
     doubts(&understood).iter().for_each(|doubt| report(doubt));
     if args.json {
-        let mut understood_as = data_json(&understood);
-        understood_as["search"] = search(&understood).into();
-        show(&format!("{understood_as:#}\n"));
+        show(&json::text(checked(&understood, search(&understood))));
         return Ok(Code::Done);
     }
     let (path, table, search) = (args.file.display(), data_table(&understood), search(&understood));

@@ -44,7 +44,7 @@ fn present(folder: &RunFolder, study: &Study, manner: Manner) {
     if manner.quiet {
         show(&format!("{}\n", path.display()));
     } else if manner.json {
-        let best = results::best_json(folder, study, results::weights_digest(folder), None);
+        let best = results::best_trial(folder, study, results::weights_digest(folder));
         let phase = if matches!(study.phase, Phase::Ended(_)) { "ended" } else { "paused" };
         let event = serde_json::json!({"event": "run_finished", "run": path.to_string_lossy(),
             "phase": phase, "seconds": study.active_millis as f64 / 1000.0, "best": best});

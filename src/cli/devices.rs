@@ -3,8 +3,8 @@
 use super::{Outcome, show};
 use crate::error::Code;
 use crate::table::aligned;
+use crate::{json, printed};
 use clap::Args;
-use serde_json::json;
 use wallaby_train::device::{DeviceError, DeviceKind, Devices, candidates};
 
 /// List what this computer can train on, and why something cannot be used
@@ -34,16 +34,14 @@ pub(super) fn devices(args: &DevicesArgs) -> Outcome {
     let best = Devices::open(None)?.kind();
     let is_best = |it: &Found| it.kind == best && it.problem.is_none();
     show(&if args.json {
-        let object = |it: &Found| {
-            json!({
-                "device": it.kind.to_string(),
-                "name": it.name,
-                "ready": it.problem.is_none(),
-                "auto": is_best(it),
-                "problem": it.problem.as_ref().map(ToString::to_string),
-            })
+        let object = |it: &Found| printed::Device {
+            device: it.kind.to_string(),
+            name: it.name.clone(),
+            ready: it.problem.is_none(),
+            auto: is_best(it),
+            problem: it.problem.as_ref().map(ToString::to_string),
         };
-        format!("{:#}\n", found.iter().map(object).collect::<serde_json::Value>())
+        json::text(found.iter().map(object).collect::<Vec<_>>())
     } else {
         let row = |it: &Found| {
             let state = match &it.problem {

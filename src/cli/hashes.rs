@@ -2,8 +2,9 @@
 
 use super::{Outcome, RunPath, look_at_run, show};
 use crate::error::Code;
+use crate::json;
+use crate::printed::TrialHash;
 use clap::Args;
-use serde_json::{Value as Json, json};
 use wallaby_core::trial::Trial;
 
 /// Show the hash of each trial's final state, to compare runs
@@ -27,10 +28,9 @@ pub(super) fn hashes(args: &HashesArgs) -> Outcome {
     if args.json {
         let line = |trial: &Trial| {
             let state = trial.last_state.map(|state| state.to_string());
-            json!({"trial": trial.id.0, "epochs": trial.results.len(), "state": state})
+            TrialHash { trial: trial.id.0, epochs: trial.results.len(), state }
         };
-        let lines: Json = recorded.study.trials.iter().map(line).collect();
-        show(&format!("{lines:#}\n"));
+        show(&json::text(recorded.study.trials.iter().map(line).collect::<Vec<_>>()));
         return Ok(Code::Done);
     }
     for trial in &recorded.study.trials {

@@ -3,12 +3,13 @@
 use super::{Outcome, show};
 use crate::cluster::{ClusterArgs, block_on};
 use crate::error::{Code, Error};
+use crate::json;
 use crate::moment;
 use crate::overview::{Overview, State};
+use crate::printed::{ListedBest, ListedStudy};
 use crate::progress::number;
 use crate::table::aligned;
 use clap::Args;
-use serde_json::{Value as Json, json};
 use std::path::PathBuf;
 use wallaby_actors::cluster::api_types::{StudyInfo, StudyPhase};
 use wallaby_core::ids::Moment;
@@ -73,8 +74,8 @@ pub(super) fn list(args: &ListArgs) -> Outcome {
 
 /// For scripts.
 pub(crate) fn json_of(runs: &[Overview], studies: &[StudyInfo]) -> String {
-    let all = runs.iter().map(Overview::json).chain(studies.iter().map(study_json));
-    format!("{:#}\n", Json::Array(all.collect()))
+    let all = runs.iter().map(Overview::printed).chain(studies.iter().map(printed));
+    json::text(all.collect::<Vec<_>>())
 }
 
 /// The studies of the cluster, if one is meant.
@@ -89,18 +90,27 @@ fn studies(args: &ListArgs) -> Result<Vec<StudyInfo>, Error> {
 }
 
 /// With the fields of a run; `null` where the cluster does not tell.
-fn study_json(study: &StudyInfo) -> Json {
-    let best = study.best.map(
-        |best| json!({"trial": best.trial, "objective": best.objective, "metric": study.metric}),
-    );
-    json!({
-        "run": study.name, "study": study.name, "cluster": true, "state": study.phase,
-        "process": null, "why": why(study), "trials_ended": study.trials_done,
-        "trials": study.trials_max, "done": study.done, "seconds": study.seconds, "best": best,
-        "curve": study.curve, "label": study.label, "priority": study.priority,
-        "slots": study.slots_in_use,
-        "began": moment::iso(Moment(study.created_at)), "last": null,
-    })
+fn printed(study: &StudyInfo) -> ListedStudy {
+    let metric = study.metric.clone();
+    ListedStudy {
+        run: study.name.clone(),
+        study: study.name.clone(),
+        cluster: true,
+        state: study.phase.word(),
+        process: None,
+        why: why(study),
+        trials_ended: Some(study.trials_done),
+        trials: Some(study.trials_max),
+        done: Some(study.done),
+        seconds: Some(study.seconds),
+        best: study.best.map(|it| ListedBest { trial: it.trial, objective: it.objective, metric }),
+        curve: Some(study.curve.clone()),
+        label: study.label.clone(),
+        priority: Some(study.priority),
+        slots: Some(study.slots_in_use),
+        began: Some(moment::iso(Moment(study.created_at))),
+        last: None,
+    }
 }
 
 /// Why a study stands still, or gets no further.

@@ -3,10 +3,10 @@
 use super::{Outcome, report, show};
 use crate::cluster::{Client, ClusterArgs, block_on};
 use crate::error::{Code, Error};
+use crate::json;
 use crate::moment;
 use crate::table::aligned;
 use clap::{Args, Subcommand};
-use serde_json::json;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{MemberInfo, MembersInfo, NodeState, Role};
 use wallaby_core::ids::Moment;
@@ -80,7 +80,7 @@ pub(super) fn members(args: &MembersArgs) -> Outcome {
         None => {
             let client = args.cluster.client()?;
             let members = block_on(async { Ok(client.members().await?) })?;
-            show(&if args.json { format!("{:#}\n", json!(members)) } else { table(&members) });
+            show(&if args.json { json::text(&members) } else { table(&members) });
         }
         Some(Action::Target { voters, cluster }) => {
             let client = cluster.client()?;

@@ -5,8 +5,8 @@ use crate::description::domain_text;
 use crate::error::{Code, Error};
 use crate::study_file::nearest;
 use crate::table::aligned;
+use crate::{json, printed};
 use clap::Args;
-use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use wallaby_core::parameter::Parameter;
 use wallaby_train::{Family, Registry};
@@ -66,11 +66,12 @@ fn cells(parameter: &Parameter) -> [String; 4] {
 fn in_json<'a>(families: impl Iterator<Item = &'a Arc<dyn Family>>) -> String {
     let parameter = |parameter: &Parameter| {
         let [name, default, searched, meaning] = cells(parameter);
-        json!({"name": name, "default": default, "searched": searched, "meaning": meaning})
+        printed::Parameter { name, default, searched, meaning }
     };
-    let family = |family: &Arc<dyn Family>| {
-        let parameters: Vec<Json> = family.parameters().iter().map(parameter).collect();
-        json!({"family": family.name(), "about": family.about(), "parameters": parameters})
+    let family = |family: &Arc<dyn Family>| printed::Model {
+        family: family.name().to_owned(),
+        about: family.about().to_owned(),
+        parameters: family.parameters().iter().map(parameter).collect(),
     };
-    format!("{:#}\n", families.map(family).collect::<Json>())
+    json::text(families.map(family).collect::<Vec<_>>())
 }

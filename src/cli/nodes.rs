@@ -4,9 +4,9 @@ use super::{Outcome, show};
 use crate::cluster::{ClusterArgs, LEADERLESS, block_on};
 use crate::description::bytes_text;
 use crate::error::Code;
+use crate::json;
 use crate::table::aligned;
 use clap::Args;
-use serde_json::json;
 use wallaby_actors::cluster::api_types::{NodeInfo, Role};
 
 /// Show the nodes of a cluster
@@ -29,7 +29,7 @@ pub(super) struct NodesArgs {
 pub(super) fn nodes(args: &NodesArgs) -> Outcome {
     let client = args.cluster.client()?;
     let nodes = block_on(async { Ok(client.nodes().await?) })?;
-    show(&if args.json { format!("{:#}\n", json!(nodes)) } else { table(&nodes) });
+    show(&if args.json { json::text(&nodes) } else { table(&nodes) });
     Ok(Code::Done)
 }
 

@@ -3,6 +3,7 @@
 use super::{Outcome, RunPath, look_at_run, show as print};
 use crate::description::Description;
 use crate::error::{Code, Error};
+use crate::json;
 use crate::recorded::Recorded;
 use clap::Args;
 
@@ -27,5 +28,5 @@ pub(super) fn show(args: &ShowArgs) -> Outcome {
 
 pub(super) fn text(args: &ShowArgs, recorded: &Recorded) -> Result<String, Error> {
     let description = Description::of(recorded)?;
-    Ok(if args.json { format!("{:#}\n", description.json()) } else { description.text() })
+    Ok(if args.json { json::text(description.printed()) } else { description.text() })
 }

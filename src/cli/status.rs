@@ -4,12 +4,12 @@ use super::{Outcome, show};
 use crate::cluster::{Client, ClusterArgs, LEADERLESS, block_on};
 use crate::description::bytes_text;
 use crate::error::{Code, Error};
+use crate::json;
 use crate::moment;
+use crate::printed::Running;
 use crate::progress::number;
 use crate::table::aligned;
 use clap::Args;
-use serde::Serialize;
-use serde_json::json;
 use wallaby_actors::cluster::api_types::{RunningInfo, StudyInfo, StudyPhase, WantedPhase};
 use wallaby_core::ids::Moment;
 
@@ -41,18 +41,18 @@ pub(super) fn status(args: &StatusArgs) -> Outcome {
     let client = args.cluster.client()?;
     if args.units {
         let units = block_on(units(&client, args.study.as_deref()))?;
-        show(&if args.json { format!("{:#}\n", json!(units)) } else { table_of_units(&units) });
+        show(&if args.json { json::text(&units) } else { table_of_units(&units) });
         return Ok(Code::Done);
     }
     let text = match &args.study {
         Some(name) => {
             let study = block_on(async { Ok(client.study(name).await?) })?;
-            if args.json { format!("{:#}\n", json!(study)) } else { facts(&study) }
+            if args.json { json::text(&study) } else { facts(&study) }
         }
         None => {
             let studies = block_on(async { Ok(client.studies().await?) })?;
             match studies.as_slice() {
-                _ if args.json => format!("{:#}\n", json!(studies)),
+                _ if args.json => json::text(&studies),
                 [] => "no studies; `wallaby submit FILE` hands one in\n".to_owned(),
                 studies => table(studies),
             }
@@ -60,14 +60,6 @@ pub(super) fn status(args: &StatusArgs) -> Outcome {
     };
     show(&text);
     Ok(Code::Done)
-}
-
-/// A unit that runs now.
-#[derive(Serialize)]
-struct Running {
-    study: String,
-    #[serde(flatten)]
-    unit: RunningInfo,
 }
 
 /// Of one study, or of all.

@@ -6,8 +6,8 @@ use crate::error::{Code, Error};
 use crate::moment;
 use crate::table::aligned;
 use crate::web::new_token;
+use crate::{json, printed};
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::json;
 use std::collections::BTreeMap;
 use wallaby_actors::clock::Clock;
 use wallaby_core::cluster::user::{Rights, User};
@@ -107,8 +107,12 @@ pub(super) fn user(args: &UserCommand) -> Outcome {
 }
 
 fn in_json(users: &BTreeMap<String, User>) -> String {
-    let one = |(name, user): (&String, &User)| json!({"name": name, "role": user.rights, "until": user.until.map(moment::iso)});
-    format!("{:#}\n", users.iter().map(one).collect::<serde_json::Value>())
+    let one = |(name, user): (&String, &User)| printed::User {
+        name: name.clone(),
+        role: user.rights,
+        until: user.until.map(moment::iso),
+    };
+    json::text(users.iter().map(one).collect::<Vec<_>>())
 }
 
 fn table(users: &BTreeMap<String, User>) -> String {

@@ -4,6 +4,7 @@ use super::numbers::short;
 use crate::progress::{duration, end_word, pause_words};
 use crate::ranking::best_result;
 use crate::recorded::Facts;
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use wallaby_data::Task;
 pub(super) type Fact = (&'static str, String);
 
 /// The best trial.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Best {
     trial: u32,
     epoch: u32,

@@ -1,13 +1,14 @@
 //! The searched parameters as axes: their range and the value of each trial on it.
 
 use super::numbers::short;
+use schemars::JsonSchema;
 use serde::Serialize;
 use wallaby_core::space::{Domain, Scale};
 use wallaby_core::study::Study;
 use wallaby_core::value::Value;
 
 /// A searched parameter.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
 pub(super) struct Axis {
     name: String,
     #[serde(flatten)]
@@ -17,7 +18,7 @@ pub(super) struct Axis {
 }
 
 /// What an axis spans.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(tag = "range", rename_all = "lowercase")]
 enum Range {
     /// Numbers.

@@ -5,6 +5,7 @@ use super::past::Past;
 use super::view::View;
 use crate::progress::end_word;
 use crate::ranking::best_result;
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use wallaby_core::record::End;
@@ -13,7 +14,7 @@ use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
 
 /// All trials. Lists are indexed by their numbers; what is not told of all has the number as its key.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub(super) struct Trials {
     /// Their numbers, best first.
     ranking: Vec<u32>,

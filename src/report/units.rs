@@ -3,13 +3,14 @@
 use super::numbers::{differences, short};
 use super::past::{Done, Failed, Past};
 use super::view::View;
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wallaby_core::ids::SlotId;
 use wallaby_core::unit::{Step, Unit};
 
 /// The committed units in order of their start, and the failed tries in the journal's order.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub(super) struct Units {
     /// Names of the slots in order: their numbers on a single node, `NODE.INDEX` on several.
     slots: Vec<String>,
@@ -36,7 +37,7 @@ pub(super) struct Units {
 }
 
 /// A try that failed.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 struct FailedTry {
     slot: usize,
     trial: u32,

@@ -1,6 +1,7 @@
 //! Runs the command that answers a call, and gives back what it said.
 
-use super::calls::{Answer, CONFIG, Call, FILE, ROWS};
+use super::call::{Answer, Call};
+use super::field::Kind;
 use super::files::FOLDER;
 use super::guard::Visitor;
 use super::problem::{Problem, without_name};
@@ -13,7 +14,9 @@ use axum::body::to_bytes;
 use axum::extract::{Query, RawPathParams, Request};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
-use serde_json::{Map, Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value};
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -49,24 +52,29 @@ pub(super) async fn answer(
         return Err(Problem::new(StatusCode::FORBIDDEN, words));
     }
     let (arguments, study) = arguments(call, &site, &given)?;
-    let options = options(call, request).await?;
-    let (arguments, input) = with_options(call, arguments, &options)?;
+    let fields = fields(call, request).await?;
+    let (arguments, input) = with_fields(call, arguments, &fields)?;
     let out = study.as_ref().map(|study| study.text.clone());
-    let question = study.and_then(|study| Some((study, Question::of(&arguments)?)));
+    let question = study.clone().and_then(|study| Some((study, Question::of(&arguments)?)));
     let is_list = arguments[0] == "list";
     if is_list || question.is_some() {
         let work = move || match question {
             Some((study, question)) => site.memory.answer(&site, &study, &question),
-            None => list(&site, &options),
+            None => list(&site, fields.get("all") == Some(&Value::Bool(true))),
         };
         let answer = tokio::task::spawn_blocking(work).await.map_err(failed)?;
         return answer
             .map(|text| {
-                ([if call.answer == Answer::Text { PLAIN } else { JSON }], text).into_response()
+                ([if matches!(call.answer, Answer::Text) { PLAIN } else { JSON }], text)
+                    .into_response()
             })
             .map_err(|error| Problem::of_error(&error));
     }
-    let permits = if call.answer == Answer::Written { &site.archives } else { &site.permits };
+    if let Some(study) = &study {
+        site.find(study).await?;
+    }
+    let permits =
+        if matches!(call.answer, Answer::Written) { &site.archives } else { &site.permits };
     let permit = tokio::time::timeout(PATIENCE, Arc::clone(permits).acquire_owned()).await;
     let Ok(Ok(permit)) = permit else {
         let words = "too much is asked at once, expected less".to_owned();
@@ -102,18 +110,11 @@ fn failed(error: impl ToString) -> Problem {
 /// Reads what is likely to be looked at first.
 pub(super) fn look_ahead(site: &Site) {
     // Whoever asks is told what is wrong.
-    let _ = list(site, &Map::new());
+    let _ = list(site, false);
 }
 
 /// The studies, those of the cluster as far as it answers.
-fn list(site: &Site, options: &Map<String, Value>) -> Result<String, Error> {
-    let is_all = match options.get("all").and_then(Value::as_str) {
-        None | Some("false") => false,
-        Some("true") => true,
-        Some(other) => {
-            return Err(Error::Usage(format!("all = {other:?}: expected true or false")));
-        }
-    };
+fn list(site: &Site, is_all: bool) -> Result<String, Error> {
     let runs = if site.is_node { Vec::new() } else { site.memory.overviews(&site.runs, is_all)? };
     let mut studies = match &site.cluster {
         Some(cluster) => match Handle::current().block_on(cluster.client.studies()) {
@@ -184,11 +185,19 @@ fn arguments(
 }
 
 /// What the address or the body asks for, of what the call knows.
-async fn options(call: &Call, request: Request) -> Result<Map<String, Value>, Problem> {
+async fn fields(call: &Call, request: Request) -> Result<Map<String, Value>, Problem> {
     let (parts, body) = request.into_parts();
-    let options: Map<String, Value> = if call.is_question {
+    let field = |name: &str| call.fields.iter().find(|field| field.name == name);
+    let given: Map<String, Value> = if call.is_question {
         let query = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri).map_err(wrong)?;
-        query.0.into_iter().map(|(name, value)| (name, value.into())).collect()
+        let mut given = Map::new();
+        for (name, text) in query.0 {
+            let value = field(&name).map(|field| field.value_of(text)).unwrap_or_default();
+            if given.insert(name.clone(), value).is_some() {
+                return Err(wrong(format!("{name:?}: expected once")));
+            }
+        }
+        given
     } else {
         let too_large = |_| {
             let words = format!("the body: expected at most {} MB", BODY_BYTES_MAX >> 20);
@@ -202,41 +211,37 @@ async fn options(call: &Call, request: Request) -> Result<Map<String, Value>, Pr
             serde_json::from_slice(&body).map_err(expected)?
         }
     };
-    let names: Vec<&str> = call.options.iter().map(|(name, _)| *name).collect();
-    match options.keys().find(|name| !names.contains(&name.as_str())) {
-        Some(name) if names.is_empty() => Err(wrong(format!("{name:?}: expected nothing"))),
-        Some(name) => Err(wrong(format!("{name:?}: expected {}", names.join(", ")))),
-        None => Ok(options),
-    }
+    let names: Vec<&str> = call.fields.iter().map(|field| field.name).collect();
+    let mistakes = given.iter().filter_map(|(name, value)| match field(name) {
+        Some(field) => field.mistake(value),
+        None if names.is_empty() => Some(format!("{name:?}: expected nothing")),
+        None => Some(format!("{name:?}: expected {}", names.join(", "))),
+    });
+    let missing = call.fields.iter().filter(|it| it.is_needed() && !given.contains_key(it.name));
+    let mistakes: Vec<String> =
+        mistakes.chain(missing.map(|it| format!("{}: missing", it.name))).collect();
+    if mistakes.is_empty() { Ok(given) } else { Err(wrong(mistakes.join("\n"))) }
 }
 
-/// The command with its options, and what it reads.
-fn with_options(
+/// The command with its flags, and what it reads.
+fn with_fields(
     call: &Call,
     mut arguments: Vec<String>,
-    options: &Map<String, Value>,
+    given: &Map<String, Value>,
 ) -> Result<(Vec<String>, String), Problem> {
     let mut input = None;
-    for (name, value) in options {
-        match (name.as_str(), value) {
-            ("file" | "rows", Value::String(text)) => input = Some(text.clone()),
-            ("file" | "rows", _) => return Err(wrong(format!("{name}: expected a text"))),
-            ("config", Value::Object(config)) => {
+    for field in call.fields {
+        let flag = format!("--{}", field.name.replace('_', "-"));
+        match (field.kind, given.get(field.name)) {
+            (_, None) | (Kind::Switch, Some(Value::Bool(false))) => {}
+            (Kind::Switch, _) => arguments.push(flag),
+            (Kind::Input, Some(Value::String(text))) => input = Some(text.clone()),
+            (Kind::Config, Some(Value::Object(config))) => {
                 arguments.push("--".to_owned());
                 arguments.extend(config.iter().map(|(name, value)| format!("{name}={value}")));
             }
-            ("config", _) => return Err(wrong("config: expected an object")),
-            (_, Value::String(text)) => {
-                arguments.push(format!("--{}={text}", name.replace('_', "-")));
-            }
-            (_, Value::Bool(is_so)) => arguments.push(format!("--{name}={is_so}")),
-            (_, Value::Number(number)) => arguments.push(format!("--{name}={number}")),
-            _ => return Err(wrong(format!("{name}: expected a text, a number, true or false"))),
-        }
-    }
-    for (name, _) in call.options.iter().filter(|option| [FILE, ROWS, CONFIG].contains(option)) {
-        if !options.contains_key(*name) {
-            return Err(wrong(format!("{name}: missing")));
+            (_, Some(Value::String(text))) => arguments.push(format!("{flag}={text}")),
+            (_, Some(value)) => arguments.push(format!("{flag}={value}")),
         }
     }
     match arguments.iter().any(|argument| argument.contains('\0')) {
@@ -280,7 +285,7 @@ fn run(
         // One that does not read it says why.
         let _ = stdin.write_all(input.as_bytes());
     }
-    if answer == Answer::Begun
+    if matches!(answer, Answer::Begun)
         && let Some(first) = first_line(&mut child).map_err(failed)?
     {
         // Nobody waits for its end, but somebody has to take note of it.
@@ -300,8 +305,8 @@ fn run(
     };
     Ok(match answer {
         Answer::Said | Answer::Begun => said(&text, &words),
-        Answer::Object | Answer::List => ([JSON], text).into_response(),
-        Answer::Lines => {
+        Answer::Json(_) => ([JSON], text).into_response(),
+        Answer::Lines(_) => {
             let lines: Vec<&str> = text.lines().collect();
             ([JSON], format!("[{}]", lines.join(","))).into_response()
         }
@@ -345,11 +350,22 @@ fn first_line(child: &mut Child) -> std::io::Result<Option<String>> {
     Ok((!first.is_empty()).then_some(first))
 }
 
+/// What a command has said.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Said<'a> {
+    /// The study that has begun or goes on, as addresses name it.
+    study: Option<&'a str>,
+    /// Its words; for a new user, the token.
+    said: &'a str,
+    /// Its warnings.
+    remarks: String,
+}
+
 /// The words of a command and what it remarks, or the run that it names in an event.
 fn said(text: &str, remarks: &str) -> Response {
     let event: Option<Value> = serde_json::from_str(text).ok();
     let run = event.as_ref().and_then(|event| event["run"].as_str().or(event["study"].as_str()));
     let study = run.map(|run| run.rsplit('/').next().unwrap_or(run));
     let words = if event.is_some() { "" } else { text.trim_end() };
-    Json(json!({"study": study, "said": words, "remarks": without_name(remarks)})).into_response()
+    Json(Said { study, said: words, remarks: without_name(remarks) }).into_response()
 }

@@ -3,136 +3,49 @@
 
 use super::Site;
 use super::answers::answer;
+use super::call::{Answer, Call, order, question};
+use super::field::{Field, Kind, field};
 use super::openapi::description;
+use crate::{printed, ranking, report};
 use axum::Router;
 use axum::extract::{RawPathParams, Request, State};
 use axum::response::Json;
 use axum::routing::{MethodFilter, get, on};
-use wallaby_core::cluster::user::Rights;
+use schemars::SchemaGenerator;
+use wallaby_actors::cluster::api_types::{EventInfo, MembersInfo, NodeInfo, StudyInfo};
 
-/// What comes back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
-    /// What the command prints: an object, as JSON.
-    Object,
-    /// The same, a list of objects.
-    List,
-    /// The same, an object a line.
-    Lines,
-    /// The same, as a text.
-    Text,
-    /// The same, as a file to keep.
-    File,
-    /// What the command writes at `{out}`: a file, or a folder as a tar archive.
-    Written,
-    /// What it has said.
-    Said,
-    /// What it says once it has begun; it goes on by itself.
-    Begun,
-}
-
-/// Something that can be asked. What stands in braces is put in.
-pub(super) struct Call {
-    pub(super) name: &'static str,
-    /// Whether it changes nothing.
-    pub(super) is_question: bool,
-    pub(super) path: &'static str,
-    pub(super) about: &'static str,
-    pub(super) command: &'static str,
-    /// The command for a study of a cluster, if it is another one.
-    pub(super) in_cluster: &'static str,
-    /// Flags of the command: of a question they stand in the address, else in the body.
-    pub(super) options: &'static [(&'static str, &'static str)],
-    pub(super) answer: Answer,
-}
-
-impl Call {
-    /// Whether it makes no sense without a cluster.
-    pub(super) fn is_of_cluster(&self) -> bool {
-        let commands = [
-            "priority", "status", "nodes", "members", "events", "drain", "user", "fetch", "backup",
-        ];
-        self.command.split(' ').next().is_some_and(|command| commands.contains(&command))
-    }
-
-    /// Whether it makes no sense at a node.
-    pub(super) fn is_of_runs(&self) -> bool {
-        let commands = ["verify", "devices"];
-        self.command.split(' ').next().is_some_and(|command| commands.contains(&command))
-    }
-
-    /// What somebody must be allowed to.
-    pub(super) fn rights(&self) -> Rights {
-        let is_about_cluster =
-            ["drain", "members", "user"].iter().any(|command| self.command.starts_with(command));
-        match self.is_question {
-            // A backup has everything in it, also who the users are.
-            true if ["user", "backup"].iter().any(|it| self.command.starts_with(it)) => {
-                Rights::Admin
-            }
-            true => Rights::Viewer,
-            false if is_about_cluster => Rights::Admin,
-            false => Rights::User,
-        }
-    }
-}
-
-/// The field of a body that becomes the standard input of the command.
-pub(super) const FILE: (&str, &str) = (
+const FILE: Field = field(
     "file",
+    Kind::Input,
     "The text of a study file, TOML or JSON; its paths are relative to the folder where the server runs",
 );
 
-/// The same for rows.
-pub(super) const ROWS: (&str, &str) =
-    ("rows", "Rows as CSV with a header; the target may be missing");
+const ROWS: Field =
+    field("rows", Kind::Input, "Rows as CSV with a header; the target may be missing");
 
-/// The field of a body that spares the data of a study of the cluster a second way there.
-const DATA_OF: (&str, &str) = (
+const DATA_OF: Field = field(
     "data_of",
+    Kind::Text,
     "The study of the cluster whose data is used again; the section `data` must be the same",
 );
 
-/// The field of a body whose fields become arguments.
-pub(super) const CONFIG: (&str, &str) =
-    ("config", "A value for each parameter that is not to be chosen");
-
-/// A question about studies or a cluster.
-const fn question(
-    name: &'static str,
-    path: &'static str,
-    about: &'static str,
-    command: &'static str,
-    answer: Answer,
-) -> Call {
-    Call { name, is_question: true, path, about, command, in_cluster: "", options: &[], answer }
-}
-
-/// Something that changes a study or a cluster.
-const fn order(
-    name: &'static str,
-    path: &'static str,
-    about: &'static str,
-    command: &'static str,
-    answer: Answer,
-) -> Call {
-    Call { is_question: false, ..question(name, path, about, command, answer) }
-}
+const CONFIG: Field =
+    field("config", Kind::Config, "A value for each parameter that is not to be chosen");
 
 pub(super) static CALLS: [Call; 39] = [
     Call {
-        options: &[("all", "true: also those that are archived")],
+        fields: &[field("all", Kind::Switch, "Also those that are archived")],
         ..question(
             "listStudies",
             "/studies",
             "All studies, with their state and their best result",
             "list --json --dir {runs}",
-            Answer::List,
+            Answer::of::<Vec<printed::ListedStudy>>(),
         )
     },
     Call {
         in_cluster: "submit - --json",
-        options: &[FILE, DATA_OF],
+        fields: &[FILE, DATA_OF],
         ..order(
             "beginStudy",
             "/studies",
@@ -142,13 +55,13 @@ pub(super) static CALLS: [Call; 39] = [
         )
     },
     Call {
-        options: &[FILE, DATA_OF],
+        fields: &[FILE, DATA_OF],
         ..order(
             "checkStudy",
             "/check",
             "What is understood of a study file and its data, or all mistakes",
             "check - --json",
-            Answer::Object,
+            Answer::of::<printed::Checked>(),
         )
     },
     question(
@@ -156,36 +69,42 @@ pub(super) static CALLS: [Call; 39] = [
         "/studies/{study}",
         "One study: state, progress, data, best result, what matters",
         "show {study} --json",
-        Answer::Object,
+        Answer::of::<printed::Study>(),
     ),
     Call {
-        options: &[
-            ("time", "The running time in milliseconds whose units are looked at, as in 0-60000"),
-            ("trials", "Trials that are told whole, as in 3,17"),
+        fields: &[
+            field(
+                "time",
+                Kind::Text,
+                "The running time in milliseconds whose units are looked at, as in 0-60000",
+            ),
+            field("trials", Kind::Text, "Trials that are told whole, as in 3,17"),
         ],
         ..question(
             "showFigures",
             "/studies/{study}/figures",
             "What the figures of the report show; of very many trials and units as much as they can show",
             "report {study} --json --brief",
-            Answer::Object,
+            Answer::of::<report::Content>(),
         )
     },
     Call {
-        options: &[
-            ("sort", "The column to sort by"),
-            ("where", "Only trials like that, as in accuracy>0.95"),
+        fields: &[
+            field("sort", Kind::Text, "The column to sort by"),
+            field("where", Kind::Text, "Only trials like that, as in accuracy>0.95"),
+            field("descending", Kind::Switch, "With `sort`: the largest first"),
+            field("pareto", Kind::Switch, "Only trials that no other one beats in all objectives"),
         ],
         ..question(
             "listTrials",
             "/studies/{study}/trials",
             "The trials of a study, the best one first",
             "trials {study} --json",
-            Answer::List,
+            Answer::Json(ranking::trials_schema),
         )
     },
     Call {
-        options: &[CONFIG],
+        fields: &[CONFIG],
         ..order(
             "tryConfiguration",
             "/studies/{study}/trials",
@@ -216,7 +135,11 @@ pub(super) static CALLS: [Call; 39] = [
         Answer::File,
     ),
     Call {
-        options: &[("format", "csv (if nothing is said), parquet, json or tensorboard")],
+        fields: &[field(
+            "format",
+            Kind::Word(&["csv", "parquet", "json", "tensorboard"]),
+            "If absent, csv",
+        )],
         ..question(
             "exportTables",
             "/studies/{study}/export",
@@ -237,7 +160,7 @@ pub(super) static CALLS: [Call; 39] = [
         "/studies/{study}/best",
         "The best trial",
         "best {study} --json",
-        Answer::Object,
+        Answer::of::<printed::BestTrial>(),
     ),
     order(
         "pauseStudy",
@@ -261,15 +184,24 @@ pub(super) static CALLS: [Call; 39] = [
         Answer::Said,
     ),
     Call {
-        options: &[
-            ("trials", "How many trials there are in all, or how many more, as in +16"),
-            ("epochs", "How many epochs a trial has in all, or how many more"),
-            ("wall-clock", "How long the study may run in all, such as 2h, or for how much longer"),
-            (
+        fields: &[
+            field(
+                "trials",
+                Kind::Amount,
+                "How many trials there are in all, or how many more, as in +16",
+            ),
+            field("epochs", Kind::Amount, "How many epochs a trial has in all, or how many more"),
+            field(
+                "wall_clock",
+                Kind::Text,
+                "How long the study may run in all, such as 2h, or for how much longer",
+            ),
+            field(
                 "compute",
+                Kind::Text,
                 "How long all its units together may compute, such as 20h, or how much longer",
             ),
-            ("target", "The value of the objective at which the study ends"),
+            field("target", Kind::Number, "The value of the objective at which the study ends"),
         ],
         ..order(
             "extendStudy",
@@ -280,11 +212,11 @@ pub(super) static CALLS: [Call; 39] = [
         )
     },
     Call {
-        options: &[
-            ("note", "A text in place of the last one"),
-            ("trial", "The note is on the trial with this number"),
-            ("tags", "Tags in place of the last ones, with commas between them"),
-            ("archived", "true: lists leave it out"),
+        fields: &[
+            field("note", Kind::Text, "A text in place of the last one"),
+            field("trial", Kind::Count, "The note is on the trial with this number"),
+            field("tags", Kind::Text, "Tags in place of the last ones, with commas between them"),
+            field("archived", Kind::Bool, "Whether lists leave it out"),
         ],
         ..order(
             "labelStudy",
@@ -312,7 +244,10 @@ pub(super) static CALLS: [Call; 39] = [
         )
     },
     Call {
-        options: &[ROWS],
+        fields: &[
+            ROWS,
+            field("keep", Kind::Text, "Columns that the answer repeats, with commas between them"),
+        ],
         ..order(
             "predict",
             "/studies/{study}/predict",
@@ -326,50 +261,56 @@ pub(super) static CALLS: [Call; 39] = [
         "/studies/{study}/hashes",
         "The hash of each trial's final state",
         "hashes {study} --json",
-        Answer::List,
+        Answer::of::<Vec<printed::TrialHash>>(),
     ),
     question(
         "showLoad",
         "/status",
         "The studies of the cluster: slots, checkpoints that have moved, what they wait for",
         "status --json",
-        Answer::List,
+        Answer::of::<Vec<StudyInfo>>(),
     ),
     question(
         "listUnits",
         "/units",
         "The units that run in the cluster now, and where",
         "status --units --json",
-        Answer::List,
+        Answer::of::<Vec<printed::Running>>(),
     ),
     question(
         "listModels",
         "/models",
         "The kinds of models there are, and their parameters",
         "models --json",
-        Answer::List,
+        Answer::of::<Vec<printed::Model>>(),
     ),
     question(
         "listDevices",
         "/devices",
         "What this computer can train on",
         "devices --json",
-        Answer::List,
+        Answer::of::<Vec<printed::Device>>(),
     ),
-    question("listNodes", "/nodes", "The nodes of the cluster", "nodes --json", Answer::List),
+    question(
+        "listNodes",
+        "/nodes",
+        "The nodes of the cluster",
+        "nodes --json",
+        Answer::of::<Vec<NodeInfo>>(),
+    ),
     question(
         "listMembers",
         "/members",
         "Who belongs to the cluster, and who votes",
         "members --json",
-        Answer::Object,
+        Answer::of::<MembersInfo>(),
     ),
     question(
         "listEvents",
         "/events",
         "What happened in the cluster, and who did it",
         "events --json",
-        Answer::Lines,
+        Answer::Lines(SchemaGenerator::subschema_for::<Vec<EventInfo>>),
     ),
     order(
         "drainNode",
@@ -406,24 +347,27 @@ pub(super) static CALLS: [Call; 39] = [
         "members target {voters}",
         Answer::Said,
     ),
-    question(
-        "backUp",
-        "/backup",
-        "Everything that the cluster has, as `wallaby restore` reads it",
-        "backup {out}",
-        Answer::Written,
-    ),
+    Call {
+        fields: &[field("checkpoints", Kind::Switch, "Also the checkpoints of trials")],
+        ..question(
+            "backUp",
+            "/backup",
+            "Everything that the cluster has, as `wallaby restore` reads it",
+            "backup {out}",
+            Answer::Written,
+        )
+    },
     question(
         "listUsers",
         "/users",
         "Who may use the cluster by a token",
         "user list --json",
-        Answer::List,
+        Answer::of::<Vec<printed::User>>(),
     ),
     Call {
-        options: &[
-            ("role", "viewer, user or admin"),
-            ("days", "The token ends after so many days; if absent, never"),
+        fields: &[
+            field("role", Kind::Word(&["viewer", "user", "admin"]), "If absent, user"),
+            field("days", Kind::Count, "The token ends after so many days; if absent, never"),
         ],
         ..order(
             "addUser",

@@ -58,8 +58,12 @@ impl Listeners {
     }
 }
 
+pub(super) const OF_ALL: &str = "/changes";
+
+pub(super) const OF_ONE: &str = "/studies/{study}/changes";
+
 pub(super) fn router() -> Router<Site> {
-    Router::new().route("/changes", get(of_all)).route("/studies/{study}/changes", get(of_one))
+    Router::new().route(OF_ALL, get(of_all)).route(OF_ONE, get(of_one))
 }
 
 async fn of_all(State(site): State<Site>) -> Response {
@@ -71,10 +75,7 @@ async fn of_one(
     Segment(name): Segment<String>,
 ) -> Result<Response, Problem> {
     let study = site.study(&name)?;
-    if let Some(cluster) = site.cluster.as_ref().filter(|_| study.is_remote) {
-        let found = cluster.client.study(&study.text).await;
-        found.map_err(|error| Problem::of_error(&error.into()))?;
-    }
+    site.find(&study).await?;
     Ok(tell(site, Some(study)))
 }
 

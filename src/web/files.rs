@@ -10,7 +10,8 @@ use axum::response::Json;
 use axum::routing::post;
 use axum::{Extension, Router};
 use http_body_util::BodyExt;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -29,8 +30,17 @@ const NAME_BYTES_MAX: usize = 200;
 /// A node needs its disk for the data of all studies.
 const NODE_BYTES_MAX: usize = 4_000_000_000;
 
+pub(super) const PATH: &str = "/files/{name}";
+
+/// A file that is kept.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Uploaded {
+    /// What a study file names it by, in `data.path`.
+    path: String,
+}
+
 pub(super) fn router() -> Router<Site> {
-    Router::new().route("/files/{name}", post(keep).layer(DefaultBodyLimit::disable()))
+    Router::new().route(PATH, post(keep).layer(DefaultBodyLimit::disable()))
 }
 
 /// Keeps a file under its content, so that a study never finds another one in its place.
@@ -39,7 +49,7 @@ async fn keep(
     Segment(name): Segment<String>,
     Extension(visitor): Extension<Visitor>,
     mut body: Body,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<Uploaded>, Problem> {
     let failed = |error: std::io::Error| {
         let words = format!("{}: {error}", site.runs.display());
         Problem::new(StatusCode::INSUFFICIENT_STORAGE, words)
@@ -80,7 +90,7 @@ async fn keep(
     std::fs::create_dir_all(&folder).map_err(failed)?;
     let path = folder.join(&name);
     file.persist(&path).map_err(|error| failed(error.error))?;
-    Ok(Json(json!({"path": path.display().to_string()})))
+    Ok(Json(Uploaded { path: path.display().to_string() }))
 }
 
 fn remove_old(folder: &Path) {

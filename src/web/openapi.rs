@@ -1,102 +1,132 @@
-//! All calls for programs, as OpenAPI 3.1 describes such things.
+//! All calls for programs, as OpenAPI 3.1 describes such things. What they answer is described by the
+//! types that commands print.
 
-use super::calls::{Answer, CALLS, CONFIG, Call, FILE, ROWS};
+use super::answers::Said;
+use super::call::{Answer, Call};
+use super::calls::CALLS;
+use super::field::Field;
+use super::files::Uploaded;
+use super::problem::Details;
+use super::{changes, files};
+use schemars::SchemaGenerator;
+use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
+use wallaby_core::cluster::user::Rights;
+
+const JSON: &str = "application/json";
+
+const BYTES: &str = "application/octet-stream";
 
 /// All of it.
 pub(super) fn description() -> Value {
-    let mut paths = Map::new();
-    for call in &CALLS {
-        let method = if call.is_question { "get" } else { "post" };
-        let path = paths.entry(call.path.to_owned()).or_insert_with(|| json!({}));
-        path[method] = operation(call);
-    }
-    let fields = json!({
-        "title": {"type": "string"}, "status": {"type": "integer"}, "detail": {"type": "string"},
-        "exit_code": {"type": ["integer", "null"], "description": "That of the command"},
-    });
-    let said = json!({
-        "study": {"type": ["string", "null"]}, "said": {"type": "string"}, "remarks": {"type": "string"},
-    });
+    let mut settings = SchemaSettings::draft2020_12().for_serialize();
+    settings.definitions_path = "/components/schemas".into();
+    let mut document = Document { paths: json!({}), types: settings.into_generator() };
+    CALLS.iter().for_each(|call| document.add_call(call));
+    document.add_upload();
+    document.add_changes("followStudies", changes::OF_ALL, "any study or the cluster");
+    document.add_changes("followStudy", changes::OF_ONE, "a study");
     json!({
         "openapi": "3.1.0",
         "info": {"title": "Wallaby", "version": env!("CARGO_PKG_VERSION")},
         "servers": [{"url": "/api/v1"}],
         "security": [{"token": []}],
-        "paths": paths,
+        "paths": document.paths,
         "components": {
-            "schemas": {
-                "Problem": {"type": "object", "properties": fields, "required": ["title", "status", "detail"]},
-                "Said": {"type": "object", "properties": said, "required": ["study", "said"]},
-            },
+            "schemas": document.types.take_definitions(true),
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
         },
     })
 }
 
-fn operation(call: &Call) -> Value {
-    let parts = call.path.split('/');
-    let segments = parts.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let segment = |name: &str| {
-        let schema = match name {
-            "study" | "node" | "user" => json!({"type": "string", "minLength": 1}),
-            _ => json!({"type": "integer", "minimum": 0, "maximum": u32::MAX}),
-        };
-        json!({"name": name, "in": "path", "required": true, "schema": schema})
-    };
-    let mut parameters: Vec<Value> = segments.map(segment).collect();
-    if call.is_question {
-        let option = |(name, about): &(&str, &str)| json!({"name": name, "in": "query", "description": about, "schema": {"type": "string"}});
-        parameters.extend(call.options.iter().map(option));
-    }
-    let (kind, schema) = match call.answer {
-        Answer::Object => ("application/json", json!({"type": "object"})),
-        Answer::List | Answer::Lines => {
-            ("application/json", json!({"type": "array", "items": {"type": "object"}}))
-        }
-        Answer::Text => ("text/plain", json!({"type": "string"})),
-        Answer::File => ("application/octet-stream", json!({"type": "string"})),
-        Answer::Written => ("application/x-tar", json!({"type": "string"})),
-        Answer::Said | Answer::Begun => {
-            ("application/json", json!({"$ref": "#/components/schemas/Said"}))
-        }
-    };
-    let problem = json!({"$ref": "#/components/schemas/Problem"});
-    let mut operation = json!({
-        "operationId": call.name, "summary": call.about, "parameters": parameters,
-        "responses": {
-            "200": {"description": call.about, "content": {kind: {"schema": schema}}},
-            "default": {
-                "description": "Why not, in the words of the command line",
-                "content": {"application/problem+json": {"schema": problem}},
-            },
-        },
-    });
-    if !call.is_question && !call.options.is_empty() {
-        let schema = body(call.options);
-        let content = json!({"application/json": {"schema": schema}});
-        let is_needed = content["application/json"]["schema"]["required"] != json!([]);
-        operation["requestBody"] = json!({"required": is_needed, "content": content});
-    }
-    operation
+struct Document {
+    paths: Value,
+    /// Collects the types that `paths` names.
+    types: SchemaGenerator,
 }
 
-fn body(options: &[(&str, &str)]) -> Value {
-    let field = |(name, about): &(&str, &str)| {
-        let kind = match *name {
-            "file" | "rows" => json!("string"),
-            "config" => json!("object"),
-            _ => json!(["string", "number", "boolean"]),
+impl Document {
+    fn add_call(&mut self, call: &Call) {
+        let answer = match call.answer {
+            Answer::Json(schema) | Answer::Lines(schema) => content(JSON, schema(&mut self.types)),
+            Answer::Said | Answer::Begun => content(JSON, self.types.subschema_for::<Said>()),
+            Answer::Text => content("text/plain", json!({"type": "string"})),
+            Answer::File => content(BYTES, binary()),
+            Answer::Written => content("application/x-tar", binary()),
         };
-        ((*name).to_owned(), json!({"description": about, "type": kind}))
+        let mut operation = self.operation(call.name, call.about, call.rights(), answer);
+        if call.is_question {
+            operation["parameters"] = call.fields.iter().map(in_query).collect();
+        } else if !call.fields.is_empty() {
+            operation["requestBody"] = body(call.fields);
+        }
+        self.add(call.path, if call.is_question { "get" } else { "post" }, operation);
+    }
+
+    fn add_upload(&mut self) {
+        let answer = content(JSON, self.types.subschema_for::<Uploaded>());
+        let about = "Keeps a file as data for studies";
+        let mut operation = self.operation("uploadData", about, Rights::User, answer);
+        operation["requestBody"] = json!({"content": content(BYTES, binary())});
+        self.add(files::PATH, "post", operation);
+    }
+
+    fn add_changes(&mut self, name: &str, path: &str, of: &str) {
+        let about = format!(
+            "Server-sent events: `change` at once, whenever {of} changes, and every few seconds; \
+             `end` when the server ends"
+        );
+        let answer = content("text/event-stream", json!({"type": "string"}));
+        let operation = self.operation(name, &about, Rights::Viewer, answer);
+        self.add(path, "get", operation);
+    }
+
+    fn operation(&mut self, name: &str, about: &str, rights: Rights, answer: Value) -> Value {
+        json!({
+            "operationId": name, "summary": about,
+            "description": format!("At a node this needs at least the role `{rights}`."),
+            "responses": {
+                "200": {"description": about, "content": answer},
+                "default": {
+                    "description": "Why not, in the words of the command line",
+                    "content": content("application/problem+json", self.types.subschema_for::<Details>()),
+                },
+            },
+        })
+    }
+
+    fn add(&mut self, path: &str, method: &str, operation: Value) {
+        let names = path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+        self.paths[path]["parameters"] = names.map(in_path).collect();
+        self.paths[path][method] = operation;
+    }
+}
+
+fn content(kind: &str, schema: impl Into<Value>) -> Value {
+    json!({kind: {"schema": schema.into()}})
+}
+
+fn binary() -> Value {
+    json!({"type": "string", "format": "binary"})
+}
+
+fn in_path(name: &str) -> Value {
+    let schema = match name {
+        "study" | "node" | "user" | "name" => json!({"type": "string", "minLength": 1}),
+        _ => json!({"type": "integer", "minimum": 0, "maximum": u32::MAX}),
     };
-    let fields: Map<String, Value> = options.iter().map(field).collect();
-    let required: Vec<&str> = options
-        .iter()
-        .filter(|option| [FILE, ROWS, CONFIG].contains(option))
-        .map(|it| it.0)
-        .collect();
-    json!({
-        "type": "object", "properties": fields, "required": required, "additionalProperties": false,
-    })
+    json!({"name": name, "in": "path", "required": true, "schema": schema})
+}
+
+fn in_query(field: &Field) -> Value {
+    json!({"name": field.name, "in": "query", "description": field.about, "schema": field.schema()})
+}
+
+fn body(fields: &[Field]) -> Value {
+    let all: Map<_, _> = fields.iter().map(|it| (it.name.to_owned(), it.schema())).collect();
+    let needed: Vec<&str> = fields.iter().filter(|it| it.is_needed()).map(|it| it.name).collect();
+    let schema = json!({
+        "type": "object", "properties": all, "required": needed, "additionalProperties": false,
+    });
+    json!({"required": !needed.is_empty(), "content": content(JSON, schema)})
 }

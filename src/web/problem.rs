@@ -5,6 +5,8 @@ use crate::error::{Code, Error};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use clap::ValueEnum;
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::json;
 
 /// Why something was not done.
@@ -14,6 +16,18 @@ pub(super) struct Problem {
     words: String,
     /// The exit code of the command.
     code: Option<u8>,
+}
+
+/// Why something was not done (RFC 9457).
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Problem")]
+pub(super) struct Details {
+    title: &'static str,
+    status: u16,
+    /// The words of the command line.
+    detail: String,
+    /// That of the command.
+    exit_code: Option<u8>,
 }
 
 impl Problem {
@@ -64,10 +78,8 @@ pub(super) fn without_name(said: &str) -> String {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let title = self.status.canonical_reason().unwrap_or_default();
-        let body = json!({
-            "title": title, "status": self.status.as_u16(), "detail": self.words,
-            "exit_code": self.code,
-        });
+        let status = self.status.as_u16();
+        let body = json!(Details { title, status, detail: self.words, exit_code: self.code });
         let kind = [(header::CONTENT_TYPE, "application/problem+json")];
         (self.status, kind, body.to_string()).into_response()
     }

@@ -7,6 +7,7 @@ mod events;
 
 pub use events::EventInfo;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use wallaby_core::cluster::label::Label;
@@ -77,8 +78,8 @@ pub struct Voter {
     pub name: String,
 }
 
-/// `GET /v1/members`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Who belongs to a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MembersInfo {
     /// The cluster's number, 16 hexadecimal digits.
     pub cluster: String,
@@ -89,7 +90,7 @@ pub struct MembersInfo {
 }
 
 /// A node that belongs to the cluster, there or not.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberInfo {
     /// Its number.
     pub id: u64,
@@ -118,7 +119,9 @@ pub struct VotersBody {
 }
 
 /// What a node does in its cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// Votes, and schedules.
@@ -150,7 +153,7 @@ impl fmt::Display for Role {
 }
 
 /// How a node is doing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
     /// Heard of lately.
@@ -184,8 +187,8 @@ impl fmt::Display for NodeState {
     }
 }
 
-/// An element of `GET /v1/nodes`, which is ordered by name: `node2` before `node10`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A node. Lists of them are ordered by name: `node2` before `node10`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeInfo {
     /// Its number.
     pub id: u64,
@@ -272,7 +275,7 @@ pub struct Created {
 }
 
 /// Where a study stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum StudyPhase {
     /// Its units run.
@@ -300,8 +303,8 @@ impl fmt::Display for StudyPhase {
     }
 }
 
-/// `GET /v1/studies/NAME`, and an element of `GET /v1/studies`, which is ordered by `id`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+/// A study of a cluster. Lists of them are ordered by `id`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StudyInfo {
     /// Its number.
     pub id: u64,
@@ -360,7 +363,7 @@ pub struct StudyInfo {
 }
 
 /// Why a study gets no further.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CauseInfo {
     /// A word for programs: `no_majority`, `data_lost`, `no_space` and others.
     pub cause: String,
@@ -380,7 +383,7 @@ impl From<&Cause> for CauseInfo {
 }
 
 /// What users want of a study; what follows from it may take as long as its running units.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum WantedPhase {
     /// It is to run.
@@ -403,7 +406,7 @@ impl From<Wanted> for WantedPhase {
 }
 
 /// The best trial of a study.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct BestInfo {
     /// Its number.
     pub trial: u32,
@@ -421,7 +424,7 @@ pub struct WebhookTold {
 }
 
 /// An element of `GET /v1/studies/NAME/running`, which is ordered by slot.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunningInfo {
     /// Where: `{node, index}`.
     pub slot: SlotId,
@@ -434,7 +437,7 @@ pub struct RunningInfo {
 }
 
 /// A unit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnitInfo {
     /// The trial.
     pub trial: TrialId,

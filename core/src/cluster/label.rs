@@ -1,14 +1,15 @@
 //! What people say of a study. Nothing follows from it.
 
 use crate::ids::TrialId;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// How many characters all notes and tags together may have.
 pub const LABEL_CHARS_MAX: usize = 10_000;
 
-/// See the module.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+/// What people say of a study.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Label {
     /// Who submitted the study, as that client said; empty if nobody knows.

@@ -162,7 +162,7 @@ mod tests {
         }
         assert_eq!((ready(&mut line, 3), ready(&mut line, 5)), (vec![], vec![2, 0]));
         line.remove(TrialId(1));
-        assert_eq!(ready(&mut line, 9), []);
+        assert!(ready(&mut line, 9).is_empty());
         line.all_wait_for(Seq(10));
         assert_eq!((ready(&mut line, 9), ready(&mut line, 10)), (vec![], vec![0, 2]));
     }

@@ -82,9 +82,9 @@ document.title = "Cluster – wallaby";
 const add = document.getElementById("add");
 add.addEventListener("submit", event => {
   event.preventDefault();
-  const { name, ...given } = Object.fromEntries([...new FormData(add)].filter(([, text]) => text));
+  const { name, role, days } = Object.fromEntries([...new FormData(add)].filter(([, text]) => text));
   attempt(add.lastElementChild, async () => {
-    const { said } = await ask("/users/" + encodeURIComponent(name), given);
+    const { said } = await ask("/users/" + encodeURIComponent(name), { role, days: days && Number(days) });
     document.getElementById("made").textContent = `The token of ${name}, which is shown only now: ${said}`;
     add.reset();
     showUsers(await ask("/users"));

@@ -1,10 +1,11 @@
 //! What the diary tells clients.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use wallaby_core::cluster::diary::Entry;
 
-/// An element of `GET /v1/events`, which is ordered by `number`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// Something that happened in a cluster. Lists of these are ordered by `number`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventInfo {
     /// Its number in the diary of the cluster.
     pub number: u64,
