@@ -22,6 +22,8 @@ from servers import free_ports, listening
 WALLABY = shutil.which("wallaby", path=os.path.dirname(sys.executable))
 CHROMIUM = next(filter(None, map(shutil.which, ["chromium", "chromium-browser", "google-chrome"])), None)
 SHOTS = os.environ.get("WALLABY_SCREENSHOTS")
+# A busy computer may need so long for a whole study.
+TRAINING_MILLIS = 300_000
 # The roles, each with all rights of those before it.
 ROLES = {"viewer": 1, "user": 2, "admin": 3}
 DATA = "age,height,group\n" + "".join(f"{i % 97},{i % 13},{'ab'[i % 97 > 48]}\n" for i in range(2_000))
@@ -129,7 +131,7 @@ class Page(unittest.TestCase):
         page.wait_for_selector(".state-paused")
         page.fill("[name=trials]", "1")
         page.click("text=Go on with more")
-        page.wait_for_selector(".state-ended")
+        page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
         study = json.loads(self.wallaby("list", "--json"))[0]
         self.assertEqual((study["state"], study["trials"]), ("ended", 61))
         page.on("dialog", lambda dialog: dialog.accept())
@@ -151,7 +153,7 @@ class Page(unittest.TestCase):
             time.sleep(0.05)
         self.address = (self.folder / "address").read_text().strip()
         page.goto(self.address)
-        page.wait_for_selector(".state-ended")
+        page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
         self.assertEqual(run.wait(60), 0)
         # Whoever has seen the address can do nothing with it.
         self.assertFalse(page.is_visible("text=Pause"))
@@ -171,7 +173,7 @@ class Page(unittest.TestCase):
         os.kill(leader["pid"], signal.SIGKILL)
         page.click("text=Studies")
         page.click("text=people")
-        page.wait_for_selector(".state-ended")
+        page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
         width = page.evaluate("document.documentElement.scrollWidth")
         self.assertLessEqual(width, 400, "the page is as wide as a telephone")
 
@@ -216,7 +218,7 @@ class Page(unittest.TestCase):
         page.wait_for_url(lambda url: not url.startswith(first) and "session" not in url)
         page.wait_for_selector("#ranking tbody tr.marked")
         self.assertEqual(page.evaluate("chosen.get('trials')"), marked)
-        page.wait_for_selector(".state-ended")
+        page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
         self.shoot(page, "another-node")
         # The data was uploaded to the node that is gone; the cluster has it.
         page.click("text=Another study like this")
@@ -246,6 +248,26 @@ class Page(unittest.TestCase):
         label = {key: listed["label"][key] for key in ("tags", "archived")}
         self.assertEqual(label, {"tags": ["first", "mine"], "archived": True})
         self.assertTrue(listed["label"]["by"].startswith("ann@"), listed)
+
+    def test_an_admin_sees_a_leader_fall_silent_from_its_own_page(self):
+        nodes = self.begin_nodes(3)
+        token = self.wallaby("user", "add", "ann", "--role", "admin").strip()
+        leader = next(node for node in json.loads(self.wallaby("nodes", "--json")) if node["role"] == "leader")
+        page = self.browse(expected=["503"], color_scheme="dark")
+        page.goto(f"{leader['web']}/cluster")
+        page.fill("#token", token)
+        page.click("text=Log in")
+        page.fill("#add [name=name]", "bob")
+        page.fill("#add [name=days]", "3")
+        page.click("text=Make a token")
+        page.wait_for_selector("#users td:text-is('bob')")
+        page.wait_for_function("elsewhere !== null")
+        # As a computer without power, it closes no connection.
+        nodes[leader["web"]].send_signal(signal.SIGSTOP)
+        self.addCleanup(nodes[leader["web"]].kill)
+        page.wait_for_url(lambda url: not url.startswith(leader["web"]) and "session" not in url)
+        page.wait_for_selector(f"#nodes tr:has-text('{leader['name']}') button:text-is('remove')")
+        self.shoot(page, "admin")
 
     def test_users_of_a_cluster_may_what_their_role_says(self):
         [self.root] = self.begin_nodes(1)

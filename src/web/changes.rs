@@ -18,16 +18,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::watch;
-use wallaby_actors::cluster::api_types::StudyInfo;
+use wallaby_actors::cluster::api_types::{NodeState, Role, StudyInfo};
 use wallaby_actors::pieces::Pieces;
 
 /// Between two looks at what was written.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// The same for the studies of a cluster, which a node has to be asked for.
-const LOOK_FAR: Duration = Duration::from_millis(800);
-
-/// What cannot be seen from outside, such as a process that died, is looked at so often.
+/// What cannot be seen from outside, such as a process that died, is looked at so often. By these
+/// events a page also knows that its node lives.
 const RENEWED: Duration = Duration::from_secs(5);
 
 /// How long pages may take to read the last state.
@@ -99,6 +97,12 @@ async fn look(site: &Site, study: Option<&Named>) -> Vec<(String, Seen)> {
     all
 }
 
+async fn look_at_nodes(site: &Site) -> Vec<(u64, Role, NodeState)> {
+    let Some(cluster) = &site.cluster else { return Vec::new() };
+    let nodes = cluster.client.nodes().await.unwrap_or_default();
+    nodes.iter().map(|node| (node.id, node.role, node.state)).collect()
+}
+
 /// An event at once, one after each change, and one at the end.
 fn tell(site: Site, study: Option<Named>) -> Response {
     let (sender, events) = channel(1);
@@ -115,13 +119,12 @@ fn tell(site: Site, study: Option<Named>) -> Response {
 async fn follow(site: Site, study: Option<Named>, sender: Sender<Result<Bytes, Infallible>>) {
     let mut over = site.listeners.0.subscribe();
     let (mut last, mut told) = (None, Instant::now());
-    let is_near = site.cluster.is_none() || study.as_ref().is_some_and(|it| !it.is_remote);
-    let pause = if is_near { LOOK } else { LOOK_FAR };
     while !*over.borrow_and_update() {
-        let seen = look(&site, study.as_ref()).await;
+        let nodes = if study.is_none() { look_at_nodes(&site).await } else { Vec::new() };
+        let seen = (look(&site, study.as_ref()).await, nodes);
         if last.as_ref() == Some(&seen) && told.elapsed() < RENEWED {
             tokio::select! {
-                () = tokio::time::sleep(pause) => continue,
+                () = tokio::time::sleep(LOOK) => continue,
                 _ = over.changed() => continue,
                 () = sender.closed() => return,
             }

@@ -94,6 +94,17 @@ if (isNode) {
   keepLooking();
 }
 
+// A computer that loses its power or its network closes no connection. A server that lives sends an event more often.
+const SILENCE = 7000;
+
+// Says so if the server is gone, or if somebody was logged out.
+async function checkServer() {
+  const isThere = await fetch("/alive?", { signal: AbortSignal.timeout(3000) }).then(() => true, () => false);
+  if (isThere) return ask("/openapi.json").catch(error => sayOfConnection(error.message));
+  sayOfConnection(GONE);
+  await goElsewhere();
+}
+
 // Calls `changed` at once and after each change, never twice at a time, and leaves most of the time to whoever reads.
 // Pages that nobody sees hold no connection: a browser has few of them.
 function follow(path, changed) {
@@ -114,13 +125,21 @@ function follow(path, changed) {
     }
     busy = false;
   };
+  let silence = null;
+  const heard = () => {
+    clearInterval(silence);
+    silence = setInterval(checkServer, SILENCE);
+  };
   const stop = () => {
+    clearInterval(silence);
     if (source) source.close();
     source = null;
   };
   const listen = () => {
     stop();
     source = new EventSource("/api/v1" + path);
+    heard();
+    source.addEventListener("change", heard);
     source.addEventListener("change", renew);
     source.addEventListener("end", async () => {
       waiting = false;
@@ -129,12 +148,7 @@ function follow(path, changed) {
       document.documentElement.dataset.over = "yes";
       sayOfConnection(GONE);
     });
-    // Somebody may have been logged out.
-    source.onerror = () => ask("/openapi.json").then(() => {}, error => {
-      const isGone = error instanceof TypeError;
-      sayOfConnection(isGone ? GONE : error.message);
-      if (isGone && isNode) goElsewhere();
-    });
+    source.onerror = checkServer;
   };
   document.addEventListener("visibilitychange", () => (document.hidden ? stop() : listen()));
   if (document.hidden) return;
