@@ -426,13 +426,13 @@ class Page(unittest.TestCase):
                 with self.subTest(path=path):
                     ask(described[path]["GET"], path_parameters=known)
 
-        # Then whatever it can think of: about any study, and about this one.
+        # Then whatever it can think of: about this study, and about anything, which may delete it.
         command = [os.path.join(os.path.dirname(sys.executable), "schemathesis"), "run", address]
         command += ["--max-examples", "10", "--generation-deterministic", "-H", f"Authorization: Bearer {token}"]
         # That a study file has mistakes is more than a description of texts can tell.
         command += ["--exclude-checks", "positive_data_acceptance", "--exclude-path-regex", "/changes$"]
         only = ["--include-path-regex", "study}(?!/(delete|cancel))"]
-        for settings, more in [("", []), ('[parameters]\n"path.study" = "people"\n', only)]:
+        for settings, more in [('[parameters]\n"path.study" = "people"\n', only), ("", [])]:
             (self.folder / "schemathesis.toml").write_text(settings)
             done = subprocess.run(command + more, cwd=self.folder, capture_output=True, text=True)
             self.assertEqual(done.returncode, 0, done.stdout)
