@@ -234,5 +234,5 @@ pub(crate) struct User {
     pub(crate) name: String,
     pub(crate) role: Rights,
     /// When the token ends (RFC 3339).
-    pub(crate) until: Option<String>,
+    pub(crate) until: String,
 }

@@ -40,9 +40,10 @@ enum Action {
         /// What they may do
         #[arg(long, value_enum, default_value_t = Role::User)]
         role: Role,
-        /// The token ends after so many days [default: never]
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=36500))]
-        days: Option<u64>,
+        /// The token ends after so many days
+        #[arg(long, value_name = "N", default_value_t = 365)]
+        #[arg(value_parser = clap::value_parser!(u64).range(1..=36500))]
+        days: u64,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
@@ -85,12 +86,15 @@ pub(super) fn user(args: &UserCommand) -> Outcome {
                 Role::User => Rights::User,
                 Role::Admin => Rights::Admin,
             };
-            let until = days.map(|days| Moment(Clock::start().now().0 + days * DAY));
+            let until = Moment(Clock::start().now().0 + days * DAY);
             let user = User { rights, token: Digest::of(token.as_bytes()), until };
             let client = cluster.client()?;
             block_on(async { Ok(client.set_user(name, &user).await?) })?;
             show(&format!("{token}\n"));
-            report("this token is shown once; whoever has it has these rights");
+            let end = moment::minute(until);
+            report(&format!(
+                "this token is shown once; whoever has it has these rights until {end} (UTC)"
+            ));
         }
         Action::List { cluster, json } => {
             let client = cluster.client()?;
@@ -110,15 +114,14 @@ fn in_json(users: &BTreeMap<String, User>) -> String {
     let one = |(name, user): (&String, &User)| printed::User {
         name: name.clone(),
         role: user.rights,
-        until: user.until.map(moment::iso),
+        until: moment::iso(user.until),
     };
     json::text(users.iter().map(one).collect::<Vec<_>>())
 }
 
 fn table(users: &BTreeMap<String, User>) -> String {
     let row = |(name, user): (&String, &User)| {
-        let until = user.until.map_or_else(|| "-".to_owned(), moment::minute);
-        vec![name.clone(), user.rights.to_string(), until]
+        vec![name.clone(), user.rights.to_string(), moment::minute(user.until)]
     };
     let head = ["user", "role", "until"].map(str::to_owned).to_vec();
     aligned(&std::iter::once(head).chain(users.iter().map(row)).collect::<Vec<_>>())

@@ -367,7 +367,7 @@ pub(super) static CALLS: [Call; 39] = [
     Call {
         fields: &[
             field("role", Kind::Word(&["viewer", "user", "admin"]), "If absent, user"),
-            field("days", Kind::Count, "The token ends after so many days; if absent, never"),
+            field("days", Kind::Count, "The token ends after so many days; if absent, 365"),
         ],
         ..order(
             "addUser",

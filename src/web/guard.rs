@@ -219,7 +219,7 @@ impl Sessions {
                 Some(((name, user), Some(self.end(given, name, user, now)?)))
             })?,
         };
-        let is_over = user.until.is_some_and(|until| until <= now);
+        let is_over = user.until <= now;
         let (name, rights) = (Some(name.clone()), user.rights);
         (!is_over).then_some(Visitor { name, rights, session_end })
     }
@@ -322,4 +322,22 @@ fn with_policy(mut answer: Response) -> Response {
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     answer
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_and_its_sessions_are_refused_after_its_end() {
+        let sessions = Sessions([7; 32]);
+        for (until, is_known) in [(u64::MAX, true), (1, false)] {
+            let user =
+                User { rights: Rights::User, token: Digest::of(b"token"), until: Moment(until) };
+            let users = BTreeMap::from([("ann".to_owned(), user)]);
+            for given in ["token", &sessions.of("ann", &user, u64::MAX, u64::MAX)] {
+                assert_eq!(sessions.visitor(given, &users).is_some(), is_known, "{given}");
+            }
+        }
+    }
 }

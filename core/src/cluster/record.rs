@@ -212,7 +212,7 @@ mod tests {
                 user: Some(User {
                     rights: Rights::Viewer,
                     token: Digest::of(b"token"),
-                    until: None,
+                    until: crate::ids::Moment(1),
                 }),
             },
         ];

@@ -37,5 +37,5 @@ pub struct User {
     /// The digest of the token, which is kept nowhere.
     pub token: Digest,
     /// When it ends.
-    pub until: Option<Moment>,
+    pub until: Moment,
 }

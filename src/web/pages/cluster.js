@@ -66,7 +66,7 @@ const showLoad = table(document.getElementById("load"), [
 const showUsers = table(document.getElementById("users"), [
   { head: "name", key: user => user.name, cell: user => user.name },
   { head: "role", key: user => user.role, cell: user => user.role },
-  { head: "until", key: user => user.until, cell: user => (user.until ? when(user.until) : "–") },
+  { head: "until", key: user => user.until, cell: user => when(user.until) },
   {
     head: "", key: () => 0,
     cell: ({ name }) => action("remove", "", `The token of ${name} will be good for nothing any more.`, `/users/${encodeURIComponent(name)}/remove`),

@@ -83,7 +83,8 @@ fn whoever_asks_is_named_if_anything_comes_of_it() {
 #[test]
 fn users_are_known_until_they_are_removed() {
     let mut world = World::new(2);
-    let user = User { rights: Rights::User, token: Digest::of(b"token"), until: None };
+    let user =
+        User { rights: Rights::User, token: Digest::of(b"token"), until: crate::ids::Moment(1) };
     let by = Author::new("eve@desk", "10.0.0.8");
     for (user, known) in [(Some(user), 1), (None, 0)] {
         let event = Box::new(ClusterEvent::UserSet { name: "ann".to_owned(), user });
