@@ -39,12 +39,20 @@ function bar(at) {
   return [start[at] / clock.millis, (start[at] + units.millis[at]) / clock.millis, units.slot[at]];
 }
 
+// A slot by the name of its node. A journal has only their numbers, which tell nobody anything: these are counted.
+function slotName(at) {
+  const [node, index] = units.slots[at].split(".");
+  if (index === undefined) return `slot ${node}`;
+  const nodes = [...new Set(units.slots.map(slot => slot.split(".")[0]))];
+  return `${content.nodeNames?.get(Number(node)) ?? "node " + (nodes.indexOf(node) + 1)} · ${index}`;
+}
+
 function unitInWords(at) {
   const partition = units.partition[at];
   const lines = [
     `<b>trial ${units.trial[at]}</b>, epoch ${units.epoch[at]}, ${partition < 0 ? "validation" : "partition " + partition}`,
     `loss ${number(units.loss[at])}`,
-    `slot ${units.slots[units.slot[at]]}, ${number(units.millis[at])} ms from ${number(start[at] / clock.millis)} ${clock.unit}`,
+    `${escaped(slotName(units.slot[at]))}, ${number(units.millis[at])} ms from ${number(start[at] / clock.millis)} ${clock.unit}`,
     `try ${units.retried[at] || 1} (term ${term[at]}, attempt ${attempt[at]})`,
   ];
   return lines.join("<br>");
@@ -98,16 +106,16 @@ function timeline() {
   const window = { startValue: view[0] / clock.millis, endValue: view[1] / clock.millis };
   bars = barsInView();
   const every = Math.max(1, Math.ceil(count / 40));
-  const label = { formatter: at => Number.isInteger(at) && at % every === 0 ? units.slots[at] ?? "" : "" };
+  const label = { formatter: at => (at in units.slots && at % every === 0 ? slotName(at) : "") };
   return {
-    grid: { left: 62, right: 24, top: 12, bottom: 84 },
+    grid: { left: 8, right: 24, top: 12, bottom: 64, containLabel: true },
     xAxis: numberAxis(`running time (${clock.unit})`, { 
       min: 0, max: lastMoment / clock.millis, odd: true, scale: false, nameGap: 26, splitLine: { show: false },
     }),
     yAxis: axis({
       label,
       axis: {
-        type: "value", name: "slot", nameLocation: "middle", nameGap: 40, inverse: true,
+        type: "value", inverse: true,
         min: -0.5, max: Math.max(count, 1) - 0.5, interval: 0.5, splitLine: { show: false }, axisTick: { show: false },
       },
     }),

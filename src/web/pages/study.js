@@ -71,6 +71,16 @@ function figuresOf(time, trials) {
   return ask(`${here}/figures?${new URLSearchParams(given)}`);
 }
 
+// The names of the nodes of a cluster by their numbers; `null` for one that it knows no more.
+const nodeNames = new Map();
+
+async function nameNodes(slots) {
+  const unknown = slots.filter(slot => slot.includes(".")).map(slot => Number(slot.split(".")[0])).filter(node => !nodeNames.has(node));
+  if (unknown.length === 0 || about.priority === null) return;
+  const nodes = await ask("/nodes");
+  for (const number of unknown) nodeNames.set(number, nodes.find(node => node.id === number)?.name ?? null);
+}
+
 function showState() {
   const isRunning = about.state === "running";
   state.textContent = about.state;
@@ -92,8 +102,8 @@ function showState() {
   if (!note.contains(document.activeElement)) note.elements.note.value = about.label.trials[detailsOf] || "";
 }
 
-const note = make("form", { className: "steer" },
-  make("input", { name: "note", size: 40, placeholder: "a note on this trial", ariaLabel: "a note on this trial" }),
+const note = make("form", { className: "steer note" },
+  make("input", { name: "note", placeholder: "a note on this trial", ariaLabel: "a note on this trial" }),
   make("button", { textContent: "Keep" }));
 note.addEventListener("submit", event => {
   event.preventDefault();
@@ -190,7 +200,9 @@ follow(here + "/changes", async () => {
   const asked = first || figuresNow();
   first = null;
   const content = await asked;
-  await library;
+  // The figures do without names.
+  await Promise.all([library, nameNodes(content.units.slots).catch(() => {})]);
+  content.nodeNames = nodeNames;
   content.ask = (time, trials) => figuresOf(time.map(Math.round).join("-"), trials);
   const { scrollX, scrollY } = window;
   figuresShown = content;
