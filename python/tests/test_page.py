@@ -267,6 +267,7 @@ class Page(unittest.TestCase):
         self.addCleanup(nodes[leader["web"]].kill)
         page.wait_for_url(lambda url: not url.startswith(leader["web"]) and "session" not in url)
         page.wait_for_selector(f"#nodes tr:has-text('{leader['name']}') button:text-is('remove')")
+        self.assertIn("2 of 3 are there; if one of them fails", page.inner_text("#health"))
         self.shoot(page, "admin")
 
     def test_users_of_a_cluster_may_what_their_role_says(self):

@@ -28,6 +28,19 @@ const showNodes = table(document.getElementById("nodes"), [
   { head: "", key: () => 0, cell: steer },
 ], [0, false]);
 
+// What the cluster would survive now.
+function showHealth(nodes, studies) {
+  const voters = nodes.filter(node => ["leader", "voter"].includes(node.role));
+  const there = voters.filter(node => !["left", "suspected"].includes(node.state)).length;
+  const spare = there - Math.floor(voters.length / 2) - 1;
+  const lacking = studies.reduce((sum, study) => sum + (study.data_lacking ?? 0), 0);
+  const outlook = spare > 0 ? `${spare} of them may fail` : spare === 0 ? "if one of them fails, all studies wait" : "all studies wait until a majority is back";
+  const health = document.getElementById("health");
+  const words = `Nodes that vote: ${there} of ${voters.length} are there; ${outlook}.` + (lacking ? ` Copies of data still to be made: ${lacking}.` : "");
+  if (health.textContent !== words) health.textContent = words;
+  health.className = there < voters.length ? "why" : "";
+}
+
 // The trials that train now, each at the node that has its part of the data. One that hops is seen to move.
 const places = document.getElementById("places");
 const chips = new Map();
@@ -95,6 +108,7 @@ follow("/changes", async () => {
   const questions = ["/nodes", "/units", "/events", "/status", ...(isAdmin ? ["/users"] : [])];
   const [nodes, units, events, load, users] = await Promise.all(questions.map(path => ask(path)));
   showNodes(nodes);
+  showHealth(nodes, load);
   showTrials(nodes, units);
   showLoad(load.filter(study => study.phase !== "ended"));
   if (users) showUsers(users);
