@@ -261,6 +261,11 @@ class Page(unittest.TestCase):
         page.fill("#add [name=days]", "3")
         page.click("text=Make a token")
         page.wait_for_selector("#users td:text-is('bob')")
+        # The keyboard stays where it is while the page changes.
+        page.focus("#nodes td button")
+        renewed = page.get_attribute("html", "data-renewed")
+        page.wait_for_selector(f"html:not([data-renewed='{renewed}'])")
+        self.assertEqual(page.evaluate("document.activeElement.textContent"), "drain")
         page.wait_for_function("elsewhere !== null")
         # As a computer without power, it closes no connection.
         nodes[leader["web"]].send_signal(signal.SIGSTOP)

@@ -194,7 +194,8 @@ function navigation() {
 }
 
 // A table that is sorted by a click on a head. A column has a head, a text or an element, and what to sort by.
-function table(place, columns, start) {
+// `nameOf` tells one row from all others.
+function table(place, columns, start, nameOf = columns[0].key) {
   const body = make("tbody", {});
   let [by, descending] = start;
   let rows = [];
@@ -209,7 +210,15 @@ function table(place, columns, start) {
     heads.forEach((head, at) => {
       head.ariaSort = at === by ? (descending ? "descending" : "ascending") : null;
     });
-    body.replaceChildren(...sorted.map(row => make("tr", {}, ...columns.map(({ cell }) => make("td", {}, cell(row))))));
+    // What is as it was stays: somebody may be at it with the keyboard, or in the middle of a click.
+    sorted.forEach((row, at) => {
+      const cells = columns.map(({ cell }) => make("td", {}, cell(row)));
+      const line = body.rows[at] ?? body.insertRow();
+      if (line.dataset.of !== String(nameOf(row))) line.replaceChildren(...cells);
+      else cells.forEach((cell, at) => cell.isEqualNode(line.cells[at]) || line.cells[at].replaceWith(cell));
+      line.dataset.of = nameOf(row);
+    });
+    while (body.rows.length > sorted.length) body.deleteRow(-1);
   };
   const heads = columns.map(({ head }, at) => {
     const button = make("button", { textContent: head });

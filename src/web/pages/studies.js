@@ -153,7 +153,7 @@ const columns = [
   { head: "last change", isShown: !isNode, key: study => study.last, cell: study => when(study.last) },
   { head: "", key: () => 0, cell: archive },
 ].filter(({ isShown }) => isShown !== false);
-const show = table(document.getElementById("studies"), columns, [columns.findIndex(({ head }) => head === "began"), true]);
+const show = table(document.getElementById("studies"), columns, [columns.findIndex(({ head }) => head === "began"), true], addressOf);
 
 function draw() {
   const words = document.getElementById("search").value.toLowerCase().split(/\s+/).filter(Boolean);
