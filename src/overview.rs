@@ -99,16 +99,21 @@ pub(crate) struct Overview {
 impl Overview {
     /// Of a folder; `None` if there is no run in it.
     pub(crate) fn of(folder: RunFolder) -> Option<Self> {
+        Self::read_by(folder, |folder| Ok(state_and_progress(&Recorded::look(folder.clone())?)))
+    }
+
+    /// The same for somebody who may have read its journal already.
+    pub(crate) fn read_by(
+        folder: RunFolder,
+        read: impl FnOnce(&RunFolder) -> Result<(State, Progress), Error>,
+    ) -> Option<Self> {
         let study = match folder.about() {
             Ok(Some(about)) => about.study,
             Ok(None) | Err(FolderError::Occupied { .. }) => return None,
             Err(error) => return Some(Self::unread(folder, String::new(), unreadable(error))),
         };
-        match Recorded::look(folder.clone()) {
-            Ok(recorded) => {
-                let state = State::of(&recorded);
-                Some(Self { folder, study, state, progress: Some(Progress::of(&recorded)) })
-            }
+        match read(&folder) {
+            Ok((state, progress)) => Some(Self { folder, study, state, progress: Some(progress) }),
             Err(Error::Folder(FolderError::InUse { process, .. })) => {
                 Some(Self::unread(folder, study, State::Running(process)))
             }
@@ -185,6 +190,11 @@ impl Progress {
             last: at(recorded.entries.last()),
         }
     }
+}
+
+/// What an overview takes from a journal.
+pub(crate) fn state_and_progress(recorded: &Recorded) -> (State, Progress) {
+    (State::of(recorded), Progress::of(recorded))
 }
 
 /// The folders in a folder of runs, by name; numbers in names by size.

@@ -85,7 +85,7 @@ impl Site {
         if is_usable && !given.contains(['/', '\\', '\0']) {
             let folder = self.runs.join(given);
             if is_plain && !self.is_node && folder.join("run.json").is_file() {
-                return Ok(Named { text: folder.display().to_string(), is_remote: false });
+                return Ok(Named::run(&folder));
             }
             if self.cluster.is_some() {
                 return Ok(Named { text: given.to_owned(), is_remote: true });
@@ -113,6 +113,10 @@ struct Named {
 }
 
 impl Named {
+    fn run(folder: &Path) -> Self {
+        Self { text: folder.display().to_string(), is_remote: false }
+    }
+
     fn key(&self) -> String {
         format!("{} {}", self.is_remote, self.text)
     }

@@ -5,7 +5,7 @@ use super::{Named, Site};
 use crate::cli::{Question, ReadRun};
 use crate::cluster::{Client, RemoteStudy};
 use crate::error::Error;
-use crate::overview::{Overview, runs_in};
+use crate::overview::{Overview, runs_in, state_and_progress};
 use crate::progress::Progress;
 use crate::recorded::Recorded;
 use crate::report::{self, Past};
@@ -114,7 +114,7 @@ impl Memory {
     /// What keeps a run up to date that this process itself goes on with.
     pub(super) fn feed(&self, run: &Path, study: Study, entries: Vec<Entry>) -> Feed {
         let (folder, entries_len) = (RunFolder::at(run), entries.len() as u64);
-        let place = self.place(&Named { text: run.display().to_string(), is_remote: false });
+        let place = self.place(&Named::run(run));
         let seen = Seen::of(&folder);
         let recorded = Recorded {
             folder,
@@ -137,7 +137,9 @@ impl Memory {
         *last = Instant::now();
         let place = Arc::clone(place);
         while studies.len() > STUDIES_MAX {
-            let oldest = studies.iter().min_by_key(|(_, (last, _))| *last);
+            // What somebody reads or feeds stays.
+            let unused = studies.iter().filter(|(_, (_, place))| Arc::strong_count(place) == 1);
+            let oldest = unused.min_by_key(|(_, (last, _))| *last);
             let Some(oldest) = oldest.map(|(key, _)| key.clone()) else { break };
             studies.remove(&oldest);
         }
@@ -156,7 +158,10 @@ impl Memory {
             if let Some((_, overview)) = known.get(&path).filter(|(last, _)| *last == seen) {
                 return Some(overview.clone());
             }
-            let overview = Overview::of(folder)?;
+            let overview = Overview::read_by(folder, |folder| {
+                let place = self.place(&Named::run(folder.path()));
+                Ok(state_and_progress(&renew_here(&mut locked(&place), folder.path())?.recorded))
+            })?;
             known.insert(path, (seen, overview.clone()));
             Some(overview)
         };
@@ -173,7 +178,11 @@ fn renew<'a>(
     if let (true, Some(cluster)) = (study.is_remote, &site.cluster) {
         return Handle::current().block_on(renew_remote(kept, &cluster.client, &study.text));
     }
-    let folder = RunFolder::at(Path::new(&study.text));
+    renew_here(kept, Path::new(&study.text))
+}
+
+fn renew_here<'a>(kept: &'a mut Option<Kept>, run: &Path) -> Result<&'a mut Kept, Error> {
+    let folder = RunFolder::at(run);
     let seen = Seen::of(&folder);
     match kept {
         Some(known) if known.is_fed || known.seen == seen => {}
