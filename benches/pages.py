@@ -4,9 +4,12 @@ The runs come from `WALLABY_RUNS=/tmp/runs cargo test --release --test end_to_en
 
     python benches/pages.py /tmp/runs
 
-Needs Playwright, Chromium and `wallaby` in the path. Opens each study twice: the server has read it by then.
+Needs Playwright, Chromium and `wallaby` in the path. Each study has a server of its own: the first time it
+has to read the journal.
 """
 
+import contextlib
+import functools
 import pathlib
 import shutil
 import subprocess
@@ -27,35 +30,44 @@ requestAnimationFrame(look);
 
 
 def opened(browser, address):
-    """Milliseconds until the ranking and the first figure are there, and bytes that came."""
+    """Milliseconds until anything, the ranking and the first figure are there, and bytes that came."""
     page = browser.new_page(viewport={"width": 1280, "height": 900})
     page.add_init_script(NOTES)
     wire = page.context.new_cdp_session(page)
     sizes = []
     wire.on("Network.loadingFinished", lambda told: sizes.append(told["encodedDataLength"]))
     wire.send("Network.enable")
-    page.goto(address, wait_until="commit")
+    # The start of the browser is not measured.
+    page.wait_for_timeout(3000)
+    page.goto(address(), wait_until="commit")
     page.wait_for_selector("html:not([data-drawn='0'])[data-figures]", state="attached", timeout=120_000)
     page.wait_for_timeout(500)
     noted = page.evaluate("noted")
+    paint = page.evaluate("performance.getEntriesByName('first-contentful-paint')[0].startTime")
     page.close()
-    return round(noted["ranking"]), round(noted["figure"]), round(sum(sizes) / 1e3)
+    return round(paint), round(noted["ranking"]), round(noted["figure"]), round(sum(sizes) / 1e3)
+
+
+def measure(browser, run):
+    with contextlib.ExitStack() as stack:
+
+        @functools.cache
+        def address():
+            command = ["wallaby", "ui", "--no-open", str(run)]
+            server = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+            stack.callback(server.terminate)
+            return server.stdout.readline().strip()
+
+        for time in ("first", "second", "third"):
+            paint, ranking, figure, size = opened(browser, address)
+            print(f"{run.name}, {time}: paint {paint} ms, ranking {ranking} ms, figure {figure} ms, {size} kB")
 
 
 def main():
-    runs = pathlib.Path(sys.argv[1])
-    command = ["wallaby", "ui", "--no-open", "--dir", str(runs)]
-    server = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-    root, token = server.stdout.readline().strip().split("/?token=")
-    try:
-        with sync_playwright() as playwright:
-            browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
-            for run in sorted(runs.iterdir(), key=lambda run: int(run.name.split("-")[1])):
-                for time in ("first", "second"):
-                    ranking, figure, size = opened(browser, f"{root}/studies/{run.name}?token={token}")
-                    print(f"{run.name}, {time} time: ranking {ranking} ms, figure {figure} ms, {size} kB")
-    finally:
-        server.terminate()
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        for run in sorted(pathlib.Path(sys.argv[1]).iterdir()):
+            measure(browser, run)
 
 
 if __name__ == "__main__":
