@@ -82,6 +82,10 @@ class Page(unittest.TestCase):
         if SHOTS:
             page.screenshot(path=f"{SHOTS}/{name}.png", full_page=True)
 
+    def await_change(self, page):
+        renewed = page.get_attribute("html", "data-renewed")
+        page.wait_for_selector(f"html:not([data-renewed='{renewed}'])")
+
     def begin_study(self, page, trials, epochs, by_upload=False):
         """By the form."""
         page.click("text=New study")
@@ -138,6 +142,30 @@ class Page(unittest.TestCase):
         page.click("text=Delete")
         page.wait_for_selector("text=There is none yet")
         self.assertFalse((self.folder / "runs/people-1").exists())
+
+    def test_a_new_drawing_leaves_its_reader_at_the_same_place(self):
+        (self.folder / "people.toml").write_text('[data]\npath = "people.csv"\ntarget = "group"\n')
+        self.wallaby("run", "people.toml", "--set", "budget.trials=30", "--set", "budget.epochs=1")
+        self.serve()
+        page = self.open()
+        page.click("text=people-1")
+        parallel = page.locator("[aria-label^='Parallel coordinates']")
+        parallel.scroll_into_view_if_needed()
+        box = parallel.bounding_box()
+        page.mouse.move(box["x"] + 60, box["y"] + 100)
+        page.mouse.down()
+        page.mouse.move(box["x"] + 60, box["y"] + 250, steps=5)
+        page.mouse.up()
+        page.wait_for_url(re.compile("axis0="))
+        page.focus("#ranking tbody tr:last-child button")
+        where = "[scrollY, document.getElementById('ranking').scrollTop, document.activeElement.ariaLabel]"
+        before = page.evaluate(where)
+        self.assertTrue(all(before), before)
+        self.wallaby("label", "runs/people-1", "--trial", "3", "--note", "new")
+        page.wait_for_selector("#ranking td:text-is('new')")
+        self.assertEqual(page.evaluate(where), before)
+        dragged = "it => echarts.getInstanceByDom(it).getModel().getComponent('parallelAxis').activeIntervals"
+        self.assertEqual(len(parallel.evaluate(dragged)), 1)
 
     def test_a_run_opens_its_page_and_waits_until_its_end_is_read(self):
         (self.folder / "people.toml").write_text('[data]\npath = "people.csv"\ntarget = "group"\n')
@@ -263,8 +291,7 @@ class Page(unittest.TestCase):
         page.wait_for_selector("#users td:text-is('bob')")
         # The keyboard stays where it is while the page changes.
         page.focus("#nodes td button")
-        renewed = page.get_attribute("html", "data-renewed")
-        page.wait_for_selector(f"html:not([data-renewed='{renewed}'])")
+        self.await_change(page)
         self.assertEqual(page.evaluate("document.activeElement.textContent"), "drain")
         page.wait_for_function("elsewhere !== null")
         # As a computer without power, it closes no connection.

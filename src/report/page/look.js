@@ -105,7 +105,7 @@ function described(element, name) {
 }
 
 // A chart that redraws with `option()` when the mark, a control or the colours change.
-function figure(parent, height, option, { minimum, name } = {}) {
+function figure(parent, height, option, { minimum, name, after } = {}) {
   const element = document.createElement("div");
   element.style.height = height + "px";
   if (minimum) element.style.minWidth = minimum + "px";
@@ -113,7 +113,10 @@ function figure(parent, height, option, { minimum, name } = {}) {
   element.setAttribute("role", "img");
   const aria = { enabled: true, label: { description: described(element, name) } };
   const chart = echarts.init(element);
-  const draw = () => chart.setOption(basis({ aria, ...option() }), { notMerge: true });
+  const draw = () => {
+    chart.setOption(basis({ aria, ...option() }), { notMerge: true });
+    after?.(chart);
+  };
   const one = { chart, draw, element };
   let isCounted = false;
   chart.on("finished", () => {
@@ -156,13 +159,16 @@ function markAll(list) {
 // Figures that are still to be drawn.
 let waiting = [];
 
+// While a study changes, figures far from the view would be taken away before anybody sees them.
+const farFrom = root.dataset.renewed ? performance.now() + 1500 : 0;
+
 // Draws all figures, the nearest to what is in view first, so that the page answers meanwhile.
 function drawAll() {
   const isIdle = waiting.length === 0;
   waiting = [...figures];
   if (!isIdle) return;
   // At first the numbers are shown; later figures are never seen to be empty.
-  if (root.dataset.renewed) drawNext();
+  if (root.dataset.renewed) queueMicrotask(drawNext);
   else requestAnimationFrame(() => setTimeout(drawNext));
 }
 
@@ -173,7 +179,9 @@ function drawNext() {
     return Math.max(0, top - innerHeight, -bottom);
   };
   waiting.sort((a, b) => distance(b) - distance(a));
-  waiting.pop().draw();
+  if (performance.now() < farFrom && distance(waiting.at(-1)) > innerHeight / 2) return setTimeout(drawNext, 50);
+  do waiting.pop().draw();
+  while (waiting.length && distance(waiting.at(-1)) === 0);
   if (waiting.length) setTimeout(drawNext);
 }
 

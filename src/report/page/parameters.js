@@ -12,6 +12,7 @@ function cut(text, length) {
 function parallelAxis(parameter, dim) {
   const shared = {
     dim,
+    id: `axis${dim}`,
     name: cut(parameter.name, 18),
     nameTextStyle: { color: palette.ink },
     z: 20,
@@ -70,7 +71,19 @@ function showParallel() {
   const wide = document.createElement("div");
   wide.className = "wide";
   frame.append(wide);
-  figure(wide, 400, parallel, { minimum: 130 * (parameters.length + 1) });
+  const { chart } = figure(wide, 400, parallel, { minimum: 130 * (parameters.length + 1), after: selectOnAxes });
+  chart.on("axisareaselected", ({ parallelAxisId, intervals }) => {
+    chosen.set(parallelAxisId, intervals.map(ends => ends.map(end => end.toPrecision(5)).join("_")).join(" "));
+  });
+}
+
+// What was dragged on each axis stands in the address: `axis2=0.1_0.3`.
+function selectOnAxes(chart) {
+  for (let dim = 0; dim <= parameters.length; dim++) {
+    const parallelAxisId = `axis${dim}`;
+    const intervals = chosen.get(parallelAxisId).split(" ").map(ends => ends.split("_").map(Number)).filter(([low, high]) => low <= high);
+    if (intervals.length) chart.dispatchAction({ type: "axisAreaSelect", parallelAxisId, intervals });
+  }
 }
 
 function parameterAxis(parameter) {

@@ -149,9 +149,7 @@ function showRanking() {
   choices.replaceChildren(choices.firstElementChild, ...all.map(column => columnChoice(column, list)));
   place.append(table);
   list();
-  const scrolled = place.scrollTop;
   while (rowCount < Math.min(rowsSeen, listed.length)) more(body, all);
-  place.scrollTop = scrolled;
 }
 
 function more(body, all) {

@@ -102,7 +102,7 @@ function showState() {
   if (!note.contains(document.activeElement)) note.elements.note.value = about.label.trials[detailsOf] || "";
 }
 
-const note = make("form", { className: "steer note" },
+const note = make("form", { className: "steer of-trial" },
   make("input", { name: "note", placeholder: "a note on this trial", ariaLabel: "a note on this trial" }),
   make("button", { textContent: "Keep" }));
 note.addEventListener("submit", event => {
@@ -178,6 +178,49 @@ function inRust(config) {
   return `use wallaby_core::value::{Config, Value};\n\nlet config = Config::from([\n${config.map(entry).join("")}]);`;
 }
 
+// A new drawing would take away what somebody is dragging, choosing or reading. It waits until this moment.
+let usedUntil = 0;
+const USED = 3000;
+const drawings = document.querySelector("main");
+for (const kind of ["pointerdown", "pointermove", "input"]) {
+  drawings.addEventListener(kind, ({ buttons, target }) => {
+    if (buttons || target.matches("canvas") || (kind === "input" && target.matches("#marked"))) usedUntil = performance.now() + USED;
+  }, true);
+}
+drawings.addEventListener("click", () => { usedUntil = 0; });
+const OPEN_MENU = CSS.supports("selector(:open)") ? "select:open" : "select:focus";
+
+let newest = null;
+let later = null;
+
+// Draws all anew, and leaves its reader at the same place.
+function showNewest() {
+  clearTimeout(later);
+  if (figuresShown && (performance.now() < usedUntil || drawings.querySelector(OPEN_MENU))) {
+    later = setTimeout(showNewest, 100);
+    return;
+  }
+  const scrolling = () => [root, ...drawings.querySelectorAll(".scroll, .wide")];
+  const places = scrolling().map(({ scrollLeft, scrollTop }) => ({ left: scrollLeft, top: scrollTop }));
+  const focusAgain = noteFocus();
+  figuresShown = newest;
+  show(newest);
+  document.getElementById("name").textContent = name;
+  document.title = name + " – wallaby";
+  scrolling().forEach((element, at) => element.scrollTo(places[at]));
+  focusAgain();
+}
+
+// Gives a function that puts the focus on the same control of the next drawing.
+function noteFocus() {
+  const focused = document.activeElement;
+  const part = focused.closest("#ranking, #columns, #figures");
+  if (!part) return () => {};
+  const alike = () => [...part.querySelectorAll(focused.tagName)].filter(other => other.ariaLabel === focused.ariaLabel);
+  const at = alike().indexOf(focused);
+  return () => alike()[at]?.focus({ preventScroll: true });
+}
+
 document.querySelector("header").after(steer);
 document.getElementById("columns").before(button("Download as CSV", async () => {
   download(name + ".csv", await ask(here + "/table"));
@@ -204,10 +247,6 @@ follow(here + "/changes", async () => {
   await Promise.all([library, nameNodes(content.units.slots).catch(() => {})]);
   content.nodeNames = nodeNames;
   content.ask = (time, trials) => figuresOf(time.map(Math.round).join("-"), trials);
-  const { scrollX, scrollY } = window;
-  figuresShown = content;
-  show(content);
-  document.getElementById("name").textContent = name;
-  document.title = name + " – wallaby";
-  scrollTo(scrollX, scrollY);
+  newest = content;
+  showNewest();
 });
