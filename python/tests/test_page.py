@@ -260,8 +260,13 @@ class Page(unittest.TestCase):
         page.wait_for_selector("#studies svg.curve")
         self.shoot(page, "studies")
         page.click("text=people-2")
+        page.wait_for_selector("#best .value")
+        page.click("text=Pause")
+        page.wait_for_selector(".state-paused")
+        page.reload()
         page.click("#ranking tbody tr >> nth=0")
-        for button, ending in [("Download as CSV", ".csv"), ("Download its weights", ".safetensors")]:
+        weights = [(f"Download its {which} weights", f"{which}.safetensors") for which in ("best", "last")]
+        for button, ending in [("Download as CSV", ".csv"), *weights]:
             with page.expect_download() as file:
                 page.click(f"text={button}")
             self.assertTrue(file.value.suggested_filename.endswith(ending))

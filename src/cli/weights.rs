@@ -10,8 +10,11 @@ use clap::Args;
 use std::path::PathBuf;
 use std::sync::Arc;
 use wallaby_actors::blobs::BlobStore;
-use wallaby_core::ids::TrialId;
+use wallaby_core::ids::{Digest, TrialId};
 use wallaby_train::{Registry, exported};
+
+/// How often a trial that goes on may replace a checkpoint before that was read.
+const LOOKS_MAX: usize = 10;
 
 /// Write the weights of any trial, as they were at its best epoch
 #[derive(Debug, Args)]
@@ -34,11 +37,14 @@ pub(super) struct WeightsArgs {
     /// Do not train again
     #[arg(long)]
     stored: bool,
+    /// The weights of its newest checkpoint, not those of its best epoch; implies --stored
+    #[arg(long)]
+    last: bool,
 }
 
 pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> Outcome {
-    let state = match args.stored {
-        true => stored(&super::look_at_run(&args.path)?, args.trial)?,
+    let state = match args.stored || args.last {
+        true => stored(args)?,
         false => state(&read_run(&args.path)?, registry, args.trial)?,
     };
     let model = exported(&state).map_err(|error| {
@@ -52,26 +58,37 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> Outcome {
 }
 
 fn state(recorded: &Recorded, registry: &Registry, trial: u32) -> Result<Vec<u8>, Error> {
-    bring(recorded, trial)?;
+    recorded.bring(checkpoint(recorded, trial, false).into_iter())?;
     let (file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
     let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
     let bench = Arc::new(workbench(&recorded.study.creation, &file, &facts, blobs, registry)?);
     recorded_state(recorded, &bench, TrialId(trial), report)
 }
 
-fn stored(recorded: &Recorded, trial: u32) -> Result<Vec<u8>, Error> {
-    bring(recorded, trial)?;
-    let best = recorded.study.trial(TrialId(trial)).and_then(|trial| trial.best);
+fn stored(args: &WeightsArgs) -> Result<Vec<u8>, Error> {
+    let mut tried = Vec::new();
+    loop {
+        let recorded = super::look_at_run(&args.path)?;
+        let wanted = checkpoint(&recorded, args.trial, args.last);
+        match read(&recorded, args.trial, wanted) {
+            Err(_) if !tried.contains(&wanted) && tried.len() < LOOKS_MAX => tried.push(wanted),
+            state => return state,
+        }
+    }
+}
+
+fn read(recorded: &Recorded, trial: u32, checkpoint: Option<Digest>) -> Result<Vec<u8>, Error> {
+    recorded.bring(checkpoint.into_iter())?;
     let blobs = BlobStore::open(&recorded.folder.blobs())?;
-    best.and_then(|best| blobs.get(&best.state).ok()).ok_or_else(|| {
-        let (run, why) = (recorded.title(), "has no stored weights, expected one that has");
+    checkpoint.and_then(|state| blobs.get(&state).ok()).ok_or_else(|| {
+        let run = recorded.title();
         let help = format!("`wallaby weights {run} {trial}` trains it again if it has a result");
-        Error::Usage(format!("trial {trial} {why}: {help}"))
+        Error::Usage(format!("these weights of trial {trial} are not stored: {help}"))
     })
 }
 
-/// Brings the state of a trial here, if it is elsewhere.
-fn bring(recorded: &Recorded, trial: u32) -> Result<(), Error> {
-    let best = recorded.study.trial(TrialId(trial)).and_then(|trial| trial.best);
-    recorded.bring(best.map(|best| best.state).into_iter())
+/// The newest checkpoint of a trial, or that of its best epoch.
+fn checkpoint(recorded: &Recorded, trial: u32, last: bool) -> Option<Digest> {
+    let trial = recorded.study.trial(TrialId(trial))?;
+    if last { trial.last_state } else { Some(trial.best?.state) }
 }

@@ -127,13 +127,16 @@ pub(super) static CALLS: [Call; 39] = [
         "logs {study} {trial}",
         Answer::Text,
     ),
-    question(
-        "downloadWeights",
-        "/studies/{study}/trials/{trial}/weights",
-        "The weights of a trial at its best epoch, if they are still stored",
-        "weights {study} {trial} --stored",
-        Answer::File,
-    ),
+    Call {
+        fields: &[field("last", Kind::Switch, "Those of its newest checkpoint instead")],
+        ..question(
+            "downloadWeights",
+            "/studies/{study}/trials/{trial}/weights",
+            "The weights of a trial at its best epoch, if they are still stored",
+            "weights {study} {trial} --stored",
+            Answer::File,
+        )
+    },
     Call {
         fields: &[field(
             "format",

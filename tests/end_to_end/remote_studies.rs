@@ -92,9 +92,14 @@ fn the_weights_of_any_trial_come_back_to_the_same_bits() {
         dev.said(&["weights", run, &best, "--out", file]);
         assert_eq!(std::fs::read(sandbox.path(file)).unwrap(), expected, "{run}");
     }
+    let other = if best == "0" { "1" } else { "0" };
+    let [here, there] = ["runs/mine", "small"].map(|run| {
+        dev.said(&["weights", run, other, "--last", "--out", "last"]);
+        std::fs::read(sandbox.path("last")).unwrap()
+    });
+    assert!(here == there && here != expected);
     // What is removed is trained again.
     dev.said(&["clean", "--yes"]);
-    let other = if best == "0" { "1" } else { "0" };
     let lost = dev.wallaby(&["weights", "runs/mine", other, "--stored"]).finish().expect(2);
     lost.complains(&format!("`wallaby weights runs/mine {other}` trains it again"));
     for (run, file) in [("runs/mine", "here"), ("small", "there")] {

@@ -110,8 +110,17 @@ note.addEventListener("submit", event => {
   attempt(note.lastChild, () => ask(here + "/label", { trial: Number(detailsOf), note: note.elements.note.value }));
 });
 
+const [bestWeights, lastWeights] = ["best", "last"].map(which => button(`Download its ${which} weights`, async () => {
+  const answer = await fetch(`/api/v1${here}/trials/${detailsOf}/weights?last=${which === "last"}`);
+  if (!answer.ok) throw new Error((await answer.json()).detail);
+  const [, file] = answer.headers.get("Content-Disposition").match(/"(.*)"/);
+  download(file.replace(".", `-${which}.`), await answer.blob());
+}));
+
 // For a marked trial: what it printed, and the same with other values.
 function showDetails() {
+  // Only of the best trial the best epoch is stored.
+  bestWeights.hidden = chosen.get("trials") !== String(about.best?.trial);
   if (chosen.get("trials") === detailsOf) return;
   detailsOf = chosen.get("trials");
   const trials = detailsOf.split(" ").filter(Boolean);
@@ -150,16 +159,10 @@ function showDetails() {
       code.textContent = written(config.map(([name, value]) => [name.slice("config.".length), value]));
       code.hidden = false;
     }));
-  const weights = button("Download its weights", async () => {
-    const answer = await fetch(`/api/v1${here}/trials/${trial}/weights`);
-    if (!answer.ok) throw new Error((await answer.json()).detail);
-    const [, file] = answer.headers.get("Content-Disposition").match(/"(.*)"/);
-    download(file, await answer.blob());
-  });
   note.elements.note.value = about.label.trials[trial] || "";
   details.replaceChildren(
     note,
-    make("p", { className: "controls" }, weights, ...literals), code,
+    make("p", { className: "controls" }, bestWeights, lastWeights, ...literals), code,
     ...(isProgram ? [make("p", { className: "controls" }, log), said] : []),
     make("details", {}, make("summary", { textContent: "Try it with other values" }), form, next));
 }
