@@ -17,6 +17,7 @@ use std::sync::Arc;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::history::{entries_of, journal_of};
 use wallaby_actors::journal::{Journal, read_journal};
+use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::record::Entry;
 use wallaby_core::study::Phase;
 use wallaby_train::Registry;
@@ -84,7 +85,7 @@ pub(crate) async fn fetch(
     let ended = matches!(study.phase, Phase::Ended(_));
     let records = remote.entries.len();
     // What follows computes, and speaks to nobody.
-    leave_results(folder, &lock, registry, (ended, extent.computed), warn)?;
+    leave_results(folder, &lock, registry, extent, warn)?;
     Ok(Fetched { records, bytes: brought.bytes, ended })
 }
 
@@ -98,6 +99,16 @@ fn begin(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
     require_earlier(folder, &remote.entries)?;
     folder.write("study.json", creation.document.as_bytes())?;
     folder.set_about(&About::new(&creation.spec.name, creation.fingerprint))?;
+    // What somebody has written here stays.
+    let Label { note, tags, trials, .. } = remote.info.label.clone();
+    if folder.label() == Label::default() {
+        folder.change_label(LabelChange {
+            note: Some(note),
+            tags: Some(tags),
+            archived: None,
+            trials,
+        })?;
+    }
     Ok(lock)
 }
 
@@ -138,14 +149,15 @@ fn leave_results(
     folder: RunFolder,
     lock: &Lock,
     registry: &Registry,
-    (ended, computed): (bool, bool),
+    extent: Extent,
     warn: impl Fn(&str),
 ) -> Result<(), Error> {
     let recorded = Recorded::read_locked(folder, lock)?;
     let (folder, study, facts) = (&recorded.folder, &recorded.study, recorded.facts()?);
+    let ended = matches!(study.phase, Phase::Ended(_));
     write_tables(folder, study, &facts)?;
     let best = study.best().map(|(_, best)| best.state);
-    if let Some(best) = best.filter(|_| !computed) {
+    if let Some(best) = best.filter(|_| !extent.computed) {
         match BlobStore::open(&folder.blobs())?.get(&best) {
             Ok(state) => write_best(folder, study, &facts, &state)?,
             Err(_) => warn("the best model is on no node; `wallaby fetch` trains it again"),

@@ -78,6 +78,8 @@ fn a_label_is_kept_and_what_is_archived_is_listed_only_on_demand() {
             study["best"]["objective"]
         );
     }
+    dev.said(&["fetch", "small", "fetched", "--stored"]);
+    assert_eq!(dev.json(&["show", "fetched", "--json"])["label"]["note"], "wide");
     let long = "x".repeat(10_001);
     dev.wallaby(&["label", "small", "--note", &long]).finish().expect(2).complains("at most");
 }
