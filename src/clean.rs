@@ -3,9 +3,12 @@
 
 use crate::description::weigh;
 use crate::error::Error;
+use crate::open_run::LOGS;
 use crate::orders::{self, is_order};
 use crate::recorded::Recorded;
+use crate::results;
 use crate::run_folder::{LABEL, Lock, RunFolder};
+use crate::trackers::TENSORBOARD;
 use crate::whole_file::aside;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -16,15 +19,17 @@ use wallaby_core::ids::Digest;
 use wallaby_core::study::Phase;
 
 /// The folders that Wallaby makes in a run folder. Others may have put something into them.
-const FOLDERS: [&str; 6] = ["blobs", "running", orders::FOLDER, "best", "export", "tensorboard"];
+const FOLDERS: [&str; 7] =
+    ["blobs", "running", orders::FOLDER, "best", "export", TENSORBOARD, LOGS];
 
 /// The files that Wallaby writes, but for those of `blobs/` and `running/`. `run.json` goes last
 /// but for the lock: as long as it is there, a removal that was interrupted can be done again.
-const FILES: [&str; 19] = [
+const FILES: [&str; 20] = [
     "best/model.safetensors",
     "best/model.json",
     "best/model.state",
     "best/config.json",
+    "best/test.json",
     "export/trials.csv",
     "export/trials.json",
     "export/trials.parquet",
@@ -151,10 +156,9 @@ impl Plan {
                 for path in &paths {
                     remove_file(path).map_err(|source| Error::file(path, source))?;
                 }
-                remove_empty_folders(&self.folder.blobs());
                 // Something of somebody else's may lie in them: then they stay.
-                let folders = FOLDERS.map(|name| self.folder.join(name));
-                for folder in folders.iter().map(PathBuf::as_path).chain([self.folder.path()]) {
+                let folders = FOLDERS.iter().flat_map(|name| below(&self.folder.join(name)));
+                for folder in folders.chain([self.folder.path().to_owned()]) {
                     let _ = fs::remove_dir(folder);
                 }
             }
@@ -176,7 +180,13 @@ fn own(folder: &RunFolder) -> Vec<PathBuf> {
     let journals = entries(folder.path()).into_iter().filter(|path| is_journal_aside(path));
     let files =
         FILES.map(|name| folder.join(name)).into_iter().flat_map(|path| [aside(&path), path]);
-    let all = blobs.chain(slots).chain(orders).chain(journals).chain(files);
+    let of_best =
+        [results::FILES, results::CODE].into_iter().flat_map(|name| below(&folder.join(name)));
+    let ending = |name, end: &'static str| {
+        below(&folder.join(name)).into_iter().filter(move |path| name_of(path).ends_with(end))
+    };
+    let written = of_best.chain(ending(TENSORBOARD, ".wallaby")).chain(ending(LOGS, ".txt"));
+    let all = blobs.chain(slots).chain(orders).chain(journals).chain(written).chain(files);
     let own: Vec<PathBuf> = all.filter(|path| !is_linked(path)).collect();
     paths.extend(own);
     // A folder of such a name is not ours.
@@ -187,6 +197,12 @@ fn own(folder: &RunFolder) -> Vec<PathBuf> {
 /// What lies in a folder; nothing if it is none.
 fn entries(folder: &Path) -> Vec<PathBuf> {
     fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+/// A path and all below it, a folder after what lies in it. Links are not followed.
+fn below(path: &Path) -> Vec<PathBuf> {
+    let inside = if path.is_symlink() { Vec::new() } else { entries(path) };
+    inside.iter().flat_map(|entry| below(entry)).chain([path.to_owned()]).collect()
 }
 
 /// Whether a file of the blob store has the name of a blob, or of one that was not finished.

@@ -25,9 +25,9 @@ const CONFIG: &str = "best/config.json";
 /// The folder of the best model.
 pub(crate) const BEST: &str = "best";
 /// What the program of the best trial has kept.
-const FILES: &str = "best/files";
+pub(crate) const FILES: &str = "best/files";
 /// The code that a study of a cluster has brought along.
-const CODE: &str = "best/code";
+pub(crate) const CODE: &str = "best/code";
 
 /// Writes `trials.csv` and `metrics.csv`.
 pub(crate) fn write_tables(folder: &RunFolder, study: &Study, facts: &Facts) -> Result<(), Error> {

@@ -30,6 +30,12 @@ fn the_arguments_of_a_script_are_searched_and_its_epochs_stopped() {
     assert!(trials.contains("stopped") && trials.contains("completed"), "{trials}");
     let log = sandbox.wallaby(&["logs", "run", "0", "--follow"]).finish().expect(0).out;
     assert!(log.starts_with("epoch 1: loss="), "{log}");
+    // As a node asks for one of its users.
+    let for_others = sandbox.wallaby(&["weights", "run", "0"]).variable("WALLABY_UPLOADS", ".");
+    for_others.finish().complains("a node runs no programs for others");
+    sandbox.wallaby(&["export", "run", "--format", "tensorboard"]).finish().expect(0);
+    sandbox.wallaby(&["clean", "--all", "run", "--yes"]).finish().expect(0);
+    assert!(!sandbox.path("run").exists(), "{:?}", sandbox.list("run"));
 }
 
 #[test]
