@@ -5,7 +5,7 @@ use super::field::Kind;
 use super::files::FOLDER;
 use super::guard::Visitor;
 use super::problem::{Problem, without_name};
-use super::written::{OUT, Place};
+use super::written::{OUT, Place, REMARKS};
 use super::{Named, Site};
 use crate::anew::this_program;
 use crate::cli::{Question, json_of};
@@ -22,6 +22,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
+use wallaby_core::cluster::user::Rights;
 use wallaby_data::UPLOADS;
 
 /// The variable that names the folder or the file of a cluster.
@@ -73,8 +74,9 @@ pub(super) async fn answer(
     if let Some(study) = &study {
         site.find(study).await?;
     }
-    let permits =
-        if matches!(call.answer, Answer::Written) { &site.archives } else { &site.permits };
+    // Others who read their archives slowly keep nobody from a backup.
+    let is_archive = matches!(call.answer, Answer::Written) && call.rights() < Rights::Admin;
+    let permits = if is_archive { &site.archives } else { &site.permits };
     let permit = tokio::time::timeout(PATIENCE, Arc::clone(permits).acquire_owned()).await;
     let Ok(Ok(permit)) = permit else {
         let words = "too much is asked at once, expected less".to_owned();
@@ -319,7 +321,7 @@ fn run(
         Answer::Written => {
             let plain = |letter| if matches!(letter, ' '..='~') { letter } else { ' ' };
             let words: String = words.trim().chars().map(plain).collect();
-            ([("remarks", words)], ()).into_response()
+            ((!words.is_empty()).then_some([(REMARKS, words)]), ()).into_response()
         }
     })
 }

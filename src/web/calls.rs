@@ -217,7 +217,7 @@ pub(super) static CALLS: [Call; 39] = [
     Call {
         fields: &[
             field("note", Kind::Text, "A text in place of the last one"),
-            field("trial", Kind::Count, "The note is on the trial with this number"),
+            field("trial", Kind::Count, "With `note`: that is on the trial with this number"),
             field("tags", Kind::Text, "Tags in place of the last ones, with commas between them"),
             field("archived", Kind::Bool, "Whether lists leave it out"),
         ],
@@ -370,7 +370,11 @@ pub(super) static CALLS: [Call; 39] = [
     Call {
         fields: &[
             field("role", Kind::Word(&["viewer", "user", "admin"]), "If absent, user"),
-            field("days", Kind::Count, "The token ends after so many days; if absent, 365"),
+            field(
+                "days",
+                Kind::Count,
+                "The token ends after so many days, 1 to 36500; if absent, 365",
+            ),
         ],
         ..order(
             "addUser",

@@ -7,6 +7,7 @@ use super::calls::CALLS;
 use super::field::Field;
 use super::files::Uploaded;
 use super::problem::Details;
+use super::written::REMARKS;
 use super::{changes, files};
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
@@ -55,6 +56,11 @@ impl Document {
             Answer::Written => content("application/x-tar", binary()),
         };
         let mut operation = self.operation(call.name, call.about, call.rights(), answer);
+        if matches!(call.answer, Answer::Written) {
+            let header =
+                json!({"description": "What the archive lacks", "schema": {"type": "string"}});
+            operation["responses"]["200"]["headers"][REMARKS] = header;
+        }
         if call.is_question {
             operation["parameters"] = call.fields.iter().map(in_query).collect();
         } else if !call.fields.is_empty() {
@@ -113,6 +119,7 @@ fn binary() -> Value {
 fn in_path(name: &str) -> Value {
     let schema = match name {
         "study" | "node" | "user" | "name" => json!({"type": "string", "minLength": 1}),
+        "priority" => json!({"type": "integer", "minimum": 1, "maximum": 100}),
         _ => json!({"type": "integer", "minimum": 0, "maximum": u32::MAX}),
     };
     json!({"name": name, "in": "path", "required": true, "schema": schema})

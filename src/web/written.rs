@@ -21,6 +21,9 @@ use wallaby_actors::pieces::Pieces;
 /// Stands in a command for the path that it is to write to.
 pub(super) const OUT: &str = "{out}";
 
+/// The header that says what an archive lacks.
+pub(super) const REMARKS: &str = "remarks";
+
 /// So much is sent at a time.
 const PIECE_BYTES: usize = 256 << 10;
 
