@@ -28,7 +28,7 @@ use crate::progress::Progress;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
-use changes::Listeners;
+use changes::{LastLook, Listeners};
 use guard::Guard;
 use memory::Memory;
 use problem::Problem;
@@ -62,6 +62,7 @@ struct Site {
     /// Whether this is a node, which others use too: its files are not theirs.
     is_node: bool,
     listeners: Listeners,
+    last_look: LastLook,
     memory: Memory,
     /// So many commands may run at once.
     permits: Arc<Semaphore>,
@@ -74,6 +75,19 @@ const COMMANDS_MAX: usize = 8;
 const ARCHIVES_MAX: usize = 4;
 
 impl Site {
+    fn new(runs: PathBuf, cluster: Option<Served>, is_node: bool) -> Self {
+        Self {
+            runs: Arc::new(runs),
+            cluster,
+            is_node,
+            listeners: Listeners::default(),
+            last_look: LastLook::default(),
+            memory: Memory::default(),
+            permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
+            archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
+        }
+    }
+
     /// The study that an address names: a run here, or one of the cluster. If both have the name,
     /// `cluster:NAME` is the latter.
     fn study(&self, name: &str) -> Result<Named, Problem> {
@@ -146,19 +160,8 @@ impl Server {
         let port = listener.local_addr().map_err(refused)?.port();
         let guard = Guard::own(port).map_err(|error| Error::Unexpected(error.to_string()))?;
         let runs = std::path::absolute(runs).map_err(|source| Error::file(runs, source))?;
-        let listeners = Listeners::default();
-        let runs = Arc::new(runs);
-        let permits = Arc::new(Semaphore::new(COMMANDS_MAX));
-        let memory = Memory::default();
-        let site = Site {
-            runs: Arc::clone(&runs),
-            cluster,
-            is_node: false,
-            listeners: listeners.clone(),
-            memory: memory.clone(),
-            permits,
-            archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
-        };
+        let site = Site::new(runs, cluster, false);
+        let Site { listeners, memory, runs, .. } = site.clone();
         serve(listener, None, site, guard.clone())?;
         Ok(Self { guard, listeners, memory, runs, has_browser: false })
     }
@@ -229,15 +232,7 @@ impl Pages {
         let address = self.listener.local_addr();
         let port = address.map_err(|error| Error::Unexpected(error.to_string()))?.port();
         let guard = Guard::of_users(port, self.encrypts.is_some(), &cluster);
-        let site = Site {
-            runs: Arc::new(folder),
-            cluster: Some(cluster),
-            is_node: true,
-            listeners: Listeners::default(),
-            memory: Memory::default(),
-            permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
-            archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
-        };
+        let site = Site::new(folder, Some(cluster), true);
         serve(self.listener, self.encrypts, site, guard)
     }
 }

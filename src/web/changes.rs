@@ -17,7 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{Sender, channel};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use wallaby_actors::cluster::api_types::{NodeState, Role, StudyInfo};
 use wallaby_actors::pieces::Pieces;
 
@@ -97,6 +97,22 @@ async fn look(site: &Site, study: Option<&Named>) -> Vec<(String, Seen)> {
     all
 }
 
+/// The studies and the nodes, as they look from outside.
+type Outside = (Vec<(String, Seen)>, Vec<(u64, Role, NodeState)>);
+
+/// The last look at everything, and when it was. However many listen, the cluster is asked once.
+pub(super) type LastLook = Arc<Mutex<Option<(Instant, Arc<Outside>)>>>;
+
+async fn look_at_all(site: &Site) -> Arc<Outside> {
+    let mut last = site.last_look.lock().await;
+    if let Some((_, seen)) = last.as_ref().filter(|(at, _)| at.elapsed() < LOOK) {
+        return Arc::clone(seen);
+    }
+    let seen = Arc::new((look(site, None).await, look_at_nodes(site).await));
+    *last = Some((Instant::now(), Arc::clone(&seen)));
+    seen
+}
+
 async fn look_at_nodes(site: &Site) -> Vec<(u64, Role, NodeState)> {
     let Some(cluster) = &site.cluster else { return Vec::new() };
     let nodes = cluster.client.nodes().await.unwrap_or_default();
@@ -120,8 +136,10 @@ async fn follow(site: Site, study: Option<Named>, sender: Sender<Result<Bytes, I
     let mut over = site.listeners.0.subscribe();
     let (mut last, mut told) = (None, Instant::now());
     while !*over.borrow_and_update() {
-        let nodes = if study.is_none() { look_at_nodes(&site).await } else { Vec::new() };
-        let seen = (look(&site, study.as_ref()).await, nodes);
+        let seen = match &study {
+            Some(study) => Arc::new((look(&site, Some(study)).await, Vec::new())),
+            None => look_at_all(&site).await,
+        };
         if last.as_ref() == Some(&seen) && told.elapsed() < RENEWED {
             tokio::select! {
                 () = tokio::time::sleep(LOOK) => continue,
