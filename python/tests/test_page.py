@@ -24,6 +24,7 @@ CHROMIUM = next(filter(None, map(shutil.which, ["chromium", "chromium-browser", 
 SHOTS = os.environ.get("WALLABY_SCREENSHOTS")
 # A busy computer may need so long for a whole study.
 TRAINING_MILLIS = 300_000
+ALL_DRAWN = "() => root.dataset.drawn === root.dataset.figures"
 # The roles, each with all rights of those before it.
 ROLES = {"viewer": 1, "user": 2, "admin": 3}
 DATA = "age,height,group\n" + "".join(f"{i % 97},{i % 13},{'ab'[i % 97 > 48]}\n" for i in range(2_000))
@@ -150,6 +151,8 @@ class Page(unittest.TestCase):
         page = self.open()
         page.click("text=people-1")
         parallel = page.locator("[aria-label^='Parallel coordinates']")
+        parallel.wait_for()
+        page.wait_for_function(ALL_DRAWN)
         parallel.scroll_into_view_if_needed()
         box = parallel.bounding_box()
         page.mouse.move(box["x"] + 60, box["y"] + 100)
@@ -164,6 +167,7 @@ class Page(unittest.TestCase):
         self.wallaby("label", "runs/people-1", "--trial", "3", "--note", "new")
         page.wait_for_selector("#ranking td:text-is('new')")
         self.assertEqual(page.evaluate(where), before)
+        page.wait_for_function(ALL_DRAWN)
         dragged = "it => echarts.getInstanceByDom(it).getModel().getComponent('parallelAxis').activeIntervals"
         self.assertEqual(len(parallel.evaluate(dragged)), 1)
 
@@ -239,7 +243,7 @@ class Page(unittest.TestCase):
         self.begin_study(page, 15, 40, by_upload=True)
         page.fill("[name=tags]", "first, mine")
         page.click("text=Keep")
-        page.wait_for_function("elsewhere !== null")
+        page.wait_for_function("() => elsewhere?.addresses.length === 2")
         page.click("#ranking tbody tr >> nth=0")
         marked = page.evaluate("chosen.get('trials')")
         nodes[first].kill()
@@ -298,13 +302,14 @@ class Page(unittest.TestCase):
         page.focus("#nodes td button")
         self.await_change(page)
         self.assertEqual(page.evaluate("document.activeElement.textContent"), "drain")
-        page.wait_for_function("elsewhere !== null")
+        page.wait_for_function("() => elsewhere?.addresses.length === 2")
+        page.wait_for_selector("text=3 of 3 are there")
         # As a computer without power, it closes no connection.
         nodes[leader["web"]].send_signal(signal.SIGSTOP)
         self.addCleanup(nodes[leader["web"]].kill)
         page.wait_for_url(lambda url: not url.startswith(leader["web"]) and "session" not in url)
         page.wait_for_selector(f"#nodes tr:has-text('{leader['name']}') button:text-is('remove')")
-        self.assertIn("2 of 3 are there; if one of them fails", page.inner_text("#health"))
+        page.wait_for_selector("text=2 of 3 are there; if one of them fails")
         self.shoot(page, "admin")
 
     def test_users_of_a_cluster_may_what_their_role_says(self):

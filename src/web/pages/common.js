@@ -59,7 +59,7 @@ function addressesOf(web) {
 
 // Where else the cluster shows this page, and what logs its reader in there: asked as long as this node is there.
 let elsewhere = null;
-const LOOK_AROUND = 60e3;
+const LOOK_AROUND = 20e3;
 
 async function lookAround() {
   const session = await fetch("/session").then(answer => answer.json());
@@ -120,7 +120,7 @@ function follow(path, changed) {
       const began = performance.now();
       await changed().then(() => sayOfConnection(""), error => sayOfConnection(error.message));
       document.documentElement.dataset.renewed = Number(document.documentElement.dataset.renewed || 0) + 1;
-      const rest = Math.max(500, 3 * (performance.now() - began));
+      const rest = Math.min(3000, Math.max(400, performance.now() - began));
       if (source) await new Promise(done => setTimeout(done, rest));
     }
     busy = false;

@@ -64,7 +64,7 @@ function tick(study) {
   box.addEventListener("change", () => {
     if (!ticked.delete(address)) ticked.add(address);
     history.replaceState(null, "", "#" + new URLSearchParams([...ticked].map(address => ["study", address])));
-    attempt(box, compare);
+    compare().catch(error => say(error.message));
   });
   return box;
 }

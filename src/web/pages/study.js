@@ -241,7 +241,7 @@ follow(here + "/changes", async () => {
   const now = await ask(here);
   const isSame = JSON.stringify(now) === JSON.stringify(about);
   about = now;
-  if (isSame && figuresShown) return;
+  if (isGone || (isSame && figuresShown)) return;
   showState();
   const asked = first || figuresNow();
   first = null;
