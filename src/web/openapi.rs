@@ -9,8 +9,8 @@ use super::files::Uploaded;
 use super::problem::Details;
 use super::written::REMARKS;
 use super::{changes, files};
-use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
+use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 use wallaby_core::cluster::user::Rights;
 
@@ -20,7 +20,7 @@ const BYTES: &str = "application/octet-stream";
 
 /// All of it.
 pub(super) fn description() -> Value {
-    let mut settings = SchemaSettings::draft2020_12().for_serialize();
+    let mut settings = SchemaSettings::draft2020_12().for_serialize().with_transform(plain_words);
     settings.definitions_path = "/components/schemas".into();
     let mut document = Document { paths: json!({}), types: settings.into_generator() };
     CALLS.iter().for_each(|call| document.add_call(call));
@@ -52,8 +52,7 @@ impl Document {
             Answer::Json(schema) | Answer::Lines(schema) => content(JSON, schema(&mut self.types)),
             Answer::Said | Answer::Begun => content(JSON, self.types.subschema_for::<Said>()),
             Answer::Text => content("text/plain", json!({"type": "string"})),
-            Answer::File => content(BYTES, binary()),
-            Answer::Written => content("application/x-tar", binary()),
+            Answer::File | Answer::Written => content(BYTES, binary()),
         };
         let mut operation = self.operation(call.name, call.about, call.rights(), answer);
         if matches!(call.answer, Answer::Written) {
@@ -108,6 +107,17 @@ impl Document {
     }
 }
 
+/// Makes an `enum` of a choice of words that each have a comment: generators of clients know only that.
+fn plain_words(schema: &mut Schema) {
+    let Some(Value::Array(choices)) = schema.get("oneOf") else { return };
+    let words: Option<Value> = choices.iter().map(|choice| choice.get("const").cloned()).collect();
+    if let Some(words) = words {
+        schema.remove("oneOf");
+        schema.insert("type".to_owned(), "string".into());
+        schema.insert("enum".to_owned(), words);
+    }
+}
+
 fn content(kind: &str, schema: impl Into<Value>) -> Value {
     json!({kind: {"schema": schema.into()}})
 }
@@ -136,4 +146,16 @@ fn body(fields: &[Field]) -> Value {
         "type": "object", "properties": all, "required": needed, "additionalProperties": false,
     });
     json!({"required": !needed.is_empty(), "content": content(JSON, schema)})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_choice_of_words_is_a_plain_enum() {
+        let rights = &description()["components"]["schemas"]["Rights"];
+        assert_eq!(rights["enum"], json!(["viewer", "user", "admin"]));
+        assert_eq!(rights.get("oneOf"), None);
+    }
 }

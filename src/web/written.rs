@@ -60,7 +60,7 @@ impl Place {
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
         let name = name.replace(|letter| !is_plain(letter), "_");
         let headers = [
-            (header::CONTENT_TYPE, "application/x-tar".to_owned()),
+            (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
             (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.tar\"")),
         ];
         let (sender, pieces) = channel(4);
