@@ -168,9 +168,13 @@ async fn ask(
             return Err(LinkError::Unreachable { address, source });
         }
         Ok(Err(error)) => {
-            let is_unknown = error.to_string().contains("UnknownIssuer");
-            let help = "; if it is one of your own, name its file in the variable SSL_CERT_FILE";
-            let detail = format!("{error}{}", if is_unknown { help } else { "" });
+            let mut detail = error.to_string();
+            if detail.contains("UnknownIssuer") {
+                detail += "; if it is one of your own, name its file in the variable SSL_CERT_FILE";
+            } else if detail.contains("CaUsedAsEndEntity") {
+                detail += "; expected the certificate of a server, not of an authority: `openssl req` \
+                           makes one with `-addext basicConstraints=critical,CA:FALSE`";
+            }
             return Err(LinkError::Broken { address, detail });
         }
         Err(error) => return Err(LinkError::Broken { address, detail: error.to_string() }),
