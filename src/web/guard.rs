@@ -157,8 +157,9 @@ impl Guard {
                 for lasts in [KNOWN, UNKNOWN] {
                     if look().0.is_none_or(|asked| asked.elapsed() > lasts) {
                         // Without an answer those count who were known last.
-                        if let Ok(users) = client.users().await {
-                            *look() = (Some(Instant::now()), users);
+                        match client.users().await {
+                            Ok(users) => *look() = (Some(Instant::now()), users),
+                            Err(_) => return sessions.visitor(given, &look().1),
                         }
                     }
                     if let Some(visitor) = sessions.visitor(given, &look().1) {
@@ -168,6 +169,12 @@ impl Guard {
                 None
             }
         }
+    }
+
+    /// Whether the cluster has ever said who its users are.
+    fn knows_users(&self) -> bool {
+        let Keys::Users { known, .. } = &*self.keys else { return true };
+        known.lock().unwrap_or_else(PoisonError::into_inner).0.is_some()
     }
 
     /// What logs a user in at another node, for so long.
@@ -270,6 +277,7 @@ pub(super) async fn check(
     let (uri, is_question) = (request.uri().clone(), request.method() == Method::GET);
     let tokens: Vec<String> =
         guard.tokens(request.headers()).into_iter().map(str::to_owned).collect();
+    let has_token = !tokens.is_empty();
     for token in tokens {
         let Some(visitor) = guard.visitor(&token).await else { continue };
         match uri.path() {
@@ -304,6 +312,10 @@ pub(super) async fn check(
     let accepts = request.headers().get(header::ACCEPT).and_then(|value| value.to_str().ok());
     if is_question && accepts.is_some_and(|kinds| kinds.contains("text/html")) {
         return Ok(with_policy(Html(LOGIN).into_response()));
+    }
+    if has_token && !guard.knows_users() {
+        let words = "the cluster has no leader, so this node cannot tell whose token this is";
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, words.to_owned()));
     }
     let words = match &*guard.keys {
         Keys::Own { .. } => "expected the address that `wallaby ui` has printed, with its token",
