@@ -170,6 +170,10 @@ class Page(unittest.TestCase):
         page.wait_for_function(ALL_DRAWN)
         dragged = "it => echarts.getInstanceByDom(it).getModel().getComponent('parallelAxis').activeIntervals"
         self.assertEqual(len(parallel.evaluate(dragged)), 1)
+        # A link to the same page is followed, whatever it hides, and what makes no sense in it is left out.
+        page.goto(f"{self.root}/studies/people-1#trials=1+x+2&time=a&columns=trial")
+        page.wait_for_selector("#compared th:text-is('trial 2')")
+        page.wait_for_function(ALL_DRAWN)
 
     def test_a_run_opens_its_page_and_waits_until_its_end_is_read(self):
         (self.folder / "people.toml").write_text('[data]\npath = "people.csv"\ntarget = "group"\n')

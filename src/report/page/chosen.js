@@ -19,6 +19,9 @@ const chosen = {
   },
 };
 
+// Somebody has followed a link to the same page.
+window.addEventListener("hashchange", () => location.reload());
+
 // How many rows of the ranking somebody has scrolled to.
 let rowsSeen = 0;
 

@@ -112,6 +112,8 @@ function figure(parent, height, option, { minimum, name, after } = {}) {
   parent.append(element);
   element.setAttribute("role", "img");
   const aria = { enabled: true, label: { description: described(element, name) } };
+  // Without Ctrl the wheel moves the page.
+  element.addEventListener("wheel", event => event.ctrlKey || event.stopPropagation(), { capture: true, passive: true });
   const chart = echarts.init(element);
   const draw = () => {
     chart.setOption(basis({ aria, ...option() }), { notMerge: true });

@@ -56,6 +56,7 @@ function endInWords(trial) {
 function columns() {
   const objective = trial => trials.objective[trial];
   const plain = (head, at) => ({ head, text: trial => number(at(trial)), key: at });
+  const front = new Set(content.front);
   const goals = new Set([content.metric, ...content.others.map(({ metric }) => metric)]);
   const metrics = Object.keys(trials.curves).filter(metric => !goals.has(metric));
   return [
@@ -63,8 +64,9 @@ function columns() {
     { ...plain("trial", trial => trial), marks: true },
     plain(content.metric, objective),
     ...content.others.map(({ metric }) => plain(metric, trial => valueAtBest(trial, metric))),
+    ...(content.others.length ? [{ head: "front", text: trial => (front.has(trial) ? "yes" : "no"), key: trial => Number(!front.has(trial)) }] : []),
     plain("best epoch", trial => trials.best_epoch[trial]),
-    plain("epochs", trial => trials.epochs[trial]),
+    plain("epochs", trial => born(trial) + trials.epochs[trial]),
     { head: "end", text: endInWords, key: trial => trials.ends[trial] },
     ...parameters.map(parameter => ({
       head: parameter.name,
@@ -216,7 +218,7 @@ function showMarks() {
     const isMarked = marked.has(Number(row.dataset.trial));
     row.classList.toggle("marked", isMarked);
     row.style.color = isMarked ? markColour(Number(row.dataset.trial)) : "";
-    row.querySelector("button").setAttribute("aria-pressed", isMarked);
+    row.querySelector("button")?.setAttribute("aria-pressed", isMarked);
   }
   document.getElementById("marked").value = marked.size === 1 ? [...marked][0] : "";
   showCompared();

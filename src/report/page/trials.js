@@ -30,12 +30,17 @@ function lineOf(trial) {
   return { color: shadeOf(trial), width: ranks[trial] === 0 ? 3 : many ? 1 : 1.6, opacity };
 }
 
+const SCALES = { "": "as it fits", linear: "linear", log: "logarithmic" };
+
 function curves() {
   const known = trials.curves[metric] || [];
   const order = drawingOrder().filter(trial => (known[trial] || []).some(value => value !== null));
   const points = trial => known[trial].map((value, at) => [born(trial) + at + 1, value]).filter(point => point[1] !== null);
   const epochs = order.reduce((most, trial) => Math.max(most, born(trial) + known[trial].length), 1);
-  const log = wantsLog(order.flatMap(trial => known[trial]));
+  const [scale, values] = [chosen.get("curves"), order.flatMap(trial => known[trial])];
+  const log = scale ? scale === "log" && values.every(value => value === null || value > 0) : wantsLog(values);
+  // The first epochs may be so bad that nothing else can be told apart.
+  const fitted = trial => (scale === "ends" ? [] : extremes(trial));
   const hover = { formatter: at => curveInWords(at.data.trial, known[at.data.trial]) };
   const item = trial => ({ trial, coords: points(trial), lineStyle: lineOf(trial) });
   const extremes = trial => {
@@ -61,7 +66,7 @@ function curves() {
       },
       { type: "scatter", progressive: 0, symbolSize: trialCount > 60 ? 4 : 7, tooltip: hover, data: order.map(last) },
       // Lines do not stretch an axis, dots do, even those of no size.
-      { type: "scatter", symbolSize: 0, silent: true, data: order.flatMap(extremes) },
+      { type: "scatter", symbolSize: 0, silent: true, data: order.flatMap(fitted) },
     ],
   };
 }
@@ -74,20 +79,16 @@ function curveInWords(trial, values) {
 function showCurves() {
   const { frame, controls } = section("Learning curves",
     "A line for each trial; it ends where the trial ended. Failed trials end at their last validated epoch." + ofSome);
-  const label = document.createElement("label");
-  const select = document.createElement("select");
-  for (const name of Object.keys(trials.curves)) {
-    select.append(new Option(name, name, name === metric, name === metric));
-  }
-  label.append("metric ", select);
-  controls.append(label);
+  const choose = name => value => {
+    chosen.set(name, value);
+    if (name === "metric") metric = value;
+    chart.draw();
+  };
+  controls.append(
+    choice("metric ", Object.fromEntries(Object.keys(trials.curves).map(name => [name, name])), metric, choose("metric")),
+    choice("scale ", { ...SCALES, ends: "last epochs" }, chosen.get("curves"), choose("curves")));
   ramp(controls);
   const chart = figure(frame, 380, curves);
-  select.addEventListener("change", () => {
-    metric = select.value;
-    chosen.set("metric", metric);
-    chart.draw();
-  });
 }
 
 // So many dots are drawn: of more, every second one, or every third.
@@ -146,7 +147,7 @@ function progressOfStudy() {
       },
       {
         type: "line", step: "end", symbol: "none", silent: true, data: isOverTrials ? bestOverTrials(shown) : overTime,
-        lineStyle: { color: palette.accent, width: 2 },
+        lineStyle: { color: palette.ink, width: 1.5 },
       },
     ],
   };
@@ -172,7 +173,7 @@ function showOverTime() {
   };
   controls.append(
     choice("over ", { "": "running time", trials: "trials" }, chosen.get("over"), kept("over", value => { isOverTrials = value === "trials"; })),
-    choice("scale ", { "": "as it fits", linear: "linear", log: "logarithmic" }, chosenScale, kept("scale", value => { chosenScale = value; })),
+    choice("scale ", SCALES, chosenScale, kept("scale", value => { chosenScale = value; })),
     choice("stopped trials ", { "": "shown", no: "hidden" }, chosen.get("stopped"), kept("stopped", value => { hidesStopped = value === "no"; })));
   ramp(controls);
   const chart = figure(frame, 340, progressOfStudy);

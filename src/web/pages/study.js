@@ -232,7 +232,7 @@ document.querySelector("#compared .wide").after(details);
 root.addEventListener("marked", showDetails);
 const library = window.echarts ? Promise.resolve()
   : new Promise(done => document.getElementById("library").addEventListener("load", done));
-const figuresNow = () => figuresOf(chosen.get("time"), chosen.get("trials").split(" "));
+const figuresNow = () => figuresOf(chosen.get("time").match(/^\d+-\d+$/)?.[0], chosen.get("trials").match(/\b\d{1,9}\b/g) ?? []);
 // Asked for at once: it takes longest.
 let first = figuresNow();
 first.catch(() => {});
