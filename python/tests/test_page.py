@@ -120,6 +120,14 @@ class Page(unittest.TestCase):
         page.fill("[placeholder='a note on this trial']", "a good one")
         page.press("[placeholder='a note on this trial']", "Enter")
         page.wait_for_selector("#ranking td:text-is('a good one')")
+        page.click("text=Try it with other values")
+        page.fill("#try-dropout", "0.125")
+        with page.expect_response(lambda answer: answer.url.endswith("/trials")) as tried:
+            page.click("text=Try these values next")
+        marked = page.evaluate("chosen.get('trials')")
+        [was] = json.loads(self.wallaby("trials", "runs/people-1", "--where", f"trial={marked}", "--json"))
+        config = tried.value.request.post_data_json["config"]
+        self.assertEqual(config, {name: was[f"config.{name}"] for name in config} | {"dropout": 0.125})
         page.click("#ranking tbody tr >> nth=1", modifiers=["Control"])
         self.assertEqual(page.locator("#compared thead th").count(), 3)
         # What is shown stands in the address.

@@ -23,7 +23,7 @@ const showNodes = table(document.getElementById("nodes"), [
   { head: "state", key: node => node.state, cell: node => make("span", { className: "state-" + node.state, textContent: node.state }) },
   { head: "slots", key: node => node.slots, cell: node => String(node.slots) },
   { head: "runs now", key: node => node.running, cell: node => `${node.running} of ${node.slots}` },
-  { head: "data", key: node => node.bytes, cell: node => `${node.partitions} partitions, ${rounded(node.bytes / 1e6)} MB` },
+  { head: "data", key: node => node.bytes, cell: node => `${node.partitions} partitions; with checkpoints ${rounded(node.bytes / 1e6)} MB` },
   { head: "memory", key: node => node.memory, cell: node => `${rounded(node.memory / 1e9)} GB` },
   { head: "", key: () => 0, cell: steer },
 ], [0, false]);

@@ -93,13 +93,16 @@ function showState() {
   priorityLabel.hidden = folder.hidden = about.priority === null;
   remove.hidden = about.priority === null ? isRunning : about.state !== "ended";
   extend.hidden = about.why === "it was cancelled";
-  // Nothing is taken away from somebody who is typing.
-  if (!steer.contains(document.activeElement)) {
-    priority.value = about.priority;
-    label.elements.tags.value = about.label.tags.join(", ");
-    label.elements.note.value = about.label.note;
-  }
-  if (!note.contains(document.activeElement)) note.elements.note.value = about.label.trials[detailsOf] || "";
+  offer(priority, about.priority ?? "");
+  offer(label.elements.tags, about.label.tags.join(", "));
+  offer(label.elements.note, about.label.note);
+  offer(note.elements.note, about.label.trials[detailsOf] || "");
+}
+
+// Shows a value if it is new: what somebody has typed meanwhile stays.
+function offer(input, value) {
+  if (input.defaultValue === String(value) || input === document.activeElement) return;
+  input.defaultValue = input.value = value;
 }
 
 const note = make("form", { className: "steer of-trial" },
@@ -136,16 +139,19 @@ function showDetails() {
   for (const { name, range, values, at } of figuresShown.parameters) {
     const value = at[trial];
     const text = value === null || value === undefined ? "" : String(range === "choice" ? values[value] : value);
-    form.append(make("label", { htmlFor: "try-" + name, textContent: name }), make("input", { id: "try-" + name, name, value: text }));
+    form.append(make("label", { htmlFor: "try-" + name, textContent: name }), make("input", { id: "try-" + name, name, defaultValue: text }));
   }
   const go = make("button", { textContent: "Try these values next" });
   const next = make("p", { role: "status" });
   form.append(make("span", {}), go);
   form.addEventListener("submit", event => {
     event.preventDefault();
-    const given = [...new FormData(form)].filter(([, text]) => text.trim() !== "");
-    const config = Object.fromEntries(given.map(([name, text]) => [name, valueIn(text)]));
     attempt(go, async () => {
+      const exact = new Map(await configOf(trial));
+      const meant = ({ name, value, defaultValue }) =>
+        (value === defaultValue && exact.has(name) ? exact.get(name) : typeof exact.get(name) === "string" ? value : valueIn(value));
+      const given = [...form.querySelectorAll("input")].filter(({ value }) => value.trim() !== "");
+      const config = Object.fromEntries(given.map(input => [input.name, meant(input)]));
       const { said, remarks } = await ask(here + "/trials", { config });
       next.textContent = [said, remarks].filter(Boolean).join("; ");
     });
@@ -153,18 +159,22 @@ function showDetails() {
   const code = make("pre", { hidden: true });
   const literals = Object.entries({ Python: inPython, Rust: inRust }).map(([language, written]) =>
     button(`Its values in ${language}`, async () => {
-      // The figures have rounded ones.
-      const [row] = await ask(`${here}/trials?where=trial=${trial}`);
-      const config = Object.entries(row).filter(([name, value]) => name.startsWith("config.") && value !== null);
-      code.textContent = written(config.map(([name, value]) => [name.slice("config.".length), value]));
+      code.textContent = written(await configOf(trial));
       code.hidden = false;
     }));
-  note.elements.note.value = about.label.trials[trial] || "";
+  note.elements.note.defaultValue = note.elements.note.value = about.label.trials[trial] || "";
   details.replaceChildren(
     note,
     make("p", { className: "controls" }, bestWeights, lastWeights, ...literals), code,
     ...(isProgram ? [make("p", { className: "controls" }, log), said] : []),
     make("details", {}, make("summary", { textContent: "Try it with other values" }), form, next));
+}
+
+// Names and exact values of a trial: the figures have rounded ones.
+async function configOf(trial) {
+  const [row] = await ask(`${here}/trials?where=trial=${trial}`);
+  const config = Object.entries(row).filter(([name, value]) => name.startsWith("config.") && value !== null);
+  return config.map(([name, value]) => [name.slice("config.".length), value]);
 }
 
 // The values of a trial as a literal: what a function or a class of Python is given.
@@ -183,14 +193,14 @@ function inRust(config) {
 
 // A new drawing would take away what somebody is dragging, choosing or reading. It waits until this moment.
 let usedUntil = 0;
-const USED = 3000;
+const USED = 5000;
 const drawings = document.querySelector("main");
 for (const kind of ["pointerdown", "pointermove", "input"]) {
   drawings.addEventListener(kind, ({ buttons, target }) => {
     if (buttons || target.matches("canvas") || (kind === "input" && target.matches("#marked"))) usedUntil = performance.now() + USED;
   }, true);
 }
-drawings.addEventListener("click", () => { usedUntil = 0; });
+drawings.addEventListener("click", () => { usedUntil = getSelection().isCollapsed ? 0 : performance.now() + USED; });
 const OPEN_MENU = CSS.supports("selector(:open)") ? "select:open" : "select:focus";
 
 let newest = null;
