@@ -34,13 +34,13 @@ const SCALES = { "": "as it fits", linear: "linear", log: "logarithmic" };
 
 function curves() {
   const known = trials.curves[metric] || [];
-  const order = drawingOrder().filter(trial => (known[trial] || []).some(value => value !== null));
+  // Some trials may be so bad that the others cannot be told apart.
+  const isShown = trial => chosen.get("only") !== "best" || ranks[trial] < trialCount / 4 || marked.has(trial);
+  const order = drawingOrder().filter(isShown).filter(trial => (known[trial] || []).some(value => value !== null));
   const points = trial => known[trial].map((value, at) => [born(trial) + at + 1, value]).filter(point => point[1] !== null);
   const epochs = order.reduce((most, trial) => Math.max(most, born(trial) + known[trial].length), 1);
   const [scale, values] = [chosen.get("curves"), order.flatMap(trial => known[trial])];
   const log = scale ? scale === "log" && values.every(value => value === null || value > 0) : wantsLog(values);
-  // The first epochs may be so bad that nothing else can be told apart.
-  const fitted = trial => (scale === "ends" ? [] : extremes(trial));
   const hover = { formatter: at => curveInWords(at.data.trial, known[at.data.trial]) };
   const item = trial => ({ trial, coords: points(trial), lineStyle: lineOf(trial) });
   const extremes = trial => {
@@ -66,7 +66,7 @@ function curves() {
       },
       { type: "scatter", progressive: 0, symbolSize: trialCount > 60 ? 4 : 7, tooltip: hover, data: order.map(last) },
       // Lines do not stretch an axis, dots do, even those of no size.
-      { type: "scatter", symbolSize: 0, silent: true, data: order.flatMap(fitted) },
+      { type: "scatter", symbolSize: 0, silent: true, data: order.flatMap(extremes) },
     ],
   };
 }
@@ -86,7 +86,8 @@ function showCurves() {
   };
   controls.append(
     choice("metric ", Object.fromEntries(Object.keys(trials.curves).map(name => [name, name])), metric, choose("metric")),
-    choice("scale ", { ...SCALES, ends: "last epochs" }, chosen.get("curves"), choose("curves")));
+    choice("scale ", SCALES, chosen.get("curves"), choose("curves")),
+    choice("trials ", { "": "all", best: "the best quarter" }, chosen.get("only"), choose("only")));
   ramp(controls);
   const chart = figure(frame, 380, curves);
 }
