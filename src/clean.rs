@@ -182,10 +182,10 @@ fn own(folder: &RunFolder) -> Vec<PathBuf> {
         FILES.map(|name| folder.join(name)).into_iter().flat_map(|path| [aside(&path), path]);
     let of_best =
         [results::FILES, results::CODE].into_iter().flat_map(|name| below(&folder.join(name)));
-    let ending = |name, end: &'static str| {
-        below(&folder.join(name)).into_iter().filter(move |path| name_of(path).ends_with(end))
-    };
-    let written = of_best.chain(ending(TENSORBOARD, ".wallaby")).chain(ending(LOGS, ".txt"));
+    let events =
+        below(&folder.join(TENSORBOARD)).into_iter().filter(|it| name_of(it).ends_with(".wallaby"));
+    let logs = entries(&folder.join(LOGS)).into_iter().filter(|path| is_log(path));
+    let written = of_best.chain(events).chain(logs);
     let all = blobs.chain(slots).chain(orders).chain(journals).chain(written).chain(files);
     let own: Vec<PathBuf> = all.filter(|path| !is_linked(path)).collect();
     paths.extend(own);
@@ -210,6 +210,13 @@ fn is_blob(path: &Path) -> bool {
     let name = name_of(path);
     name.starts_with(".unfinished-")
         || name.len() == 62 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Whether a file has what the program of a trial has printed.
+fn is_log(path: &Path) -> bool {
+    let name = name_of(path);
+    let trial = name.strip_prefix("trial-").and_then(|rest| rest.strip_suffix(".txt"));
+    trial.is_some_and(|trial| trial.parse::<u32>().is_ok())
 }
 
 /// Whether a file notes what a slot runs.

@@ -34,8 +34,9 @@ fn the_arguments_of_a_script_are_searched_and_its_epochs_stopped() {
     let for_others = sandbox.wallaby(&["weights", "run", "0"]).variable("WALLABY_UPLOADS", ".");
     for_others.finish().complains("a node runs no programs for others");
     sandbox.wallaby(&["export", "run", "--format", "tensorboard"]).finish().expect(0);
+    sandbox.write("run/logs/notes.txt", "mine");
     sandbox.wallaby(&["clean", "--all", "run", "--yes"]).finish().expect(0);
-    assert!(!sandbox.path("run").exists(), "{:?}", sandbox.list("run"));
+    assert_eq!([sandbox.list("run"), sandbox.list("run/logs")], [["logs"], ["notes.txt"]]);
 }
 
 #[test]
