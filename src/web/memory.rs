@@ -230,6 +230,8 @@ impl Kept {
     fn new(mut recorded: Recorded, seen: Seen) -> Self {
         let past = Past::of(&recorded.entries);
         recorded.forget_entries();
+        // A journal that could not be copied was read under its lock, which others need.
+        recorded.lock = None;
         Self { recorded, past, seen, is_fed: false }
     }
 
