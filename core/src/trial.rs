@@ -300,7 +300,15 @@ impl Trial {
 
     /// Others may go on from the state that it has now.
     pub(crate) fn pin(&mut self) {
+        // After a rollback the epoch is trained again, in free order to another state.
+        self.pinned.retain(|checkpoint| checkpoint.epoch != self.epoch);
         self.pinned.extend(self.newest().copied());
+    }
+
+    /// Whether another trial may start from its state after `epoch`: not while a rollback has undone
+    /// that epoch.
+    pub(crate) fn can_donate(&self, epoch: Epoch) -> bool {
+        epoch <= self.last_epoch() && self.pinned.iter().any(|checkpoint| checkpoint.epoch == epoch)
     }
 
     /// Nobody will go on from its states up to this epoch any more.

@@ -148,7 +148,7 @@ impl Population {
         let order = generation.winners.iter().cycle().skip(first).take(generation.winners.len());
         for donor in order {
             let trial = study.trial(*donor)?;
-            if trial.pinned.iter().any(|checkpoint| checkpoint.epoch == epoch) {
+            if trial.can_donate(epoch) {
                 let settings = Settings::of(study, &trial.config);
                 let config = match self.explore {
                     Explore::Perturb => settings.perturbed(&mut dice),
