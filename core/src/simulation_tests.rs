@@ -110,3 +110,28 @@ fn a_cluster_is_founded_once_whatever_its_nodes_see() {
         .collect();
     assert!(founded.iter().all(|clusters| *clusters >= 1));
 }
+
+#[test]
+fn a_pbt_successor_starts_from_the_retrained_state_of_a_donor_that_lost_two_checkpoints() {
+    assert!(history(505_262).rollbacks > 0);
+}
+
+#[test]
+fn a_pbt_successor_starts_from_the_retrained_state_of_a_donor_that_restarted_from_scratch() {
+    assert!(history(507_070).rollbacks > 0);
+}
+
+#[test]
+fn a_pbt_successor_starts_from_the_retrained_state_of_a_donor_that_was_rolled_back_four_times() {
+    assert!(history(507_589).rollbacks > 0);
+}
+
+#[test]
+fn a_study_cancelled_while_paused_leaves_no_checkpoint() {
+    assert!(history(502_263).released > 0);
+}
+
+#[test]
+fn a_study_cancelled_while_paused_leaves_no_checkpoint_under_a_new_leader() {
+    assert!(history(508_073).released > 0);
+}

@@ -155,7 +155,8 @@ impl Engine {
 
     /// Whether the study stands still, with everything about it durable.
     pub fn is_at_rest(&self) -> bool {
-        self.resting
+        // A paused study rests already when it is cancelled, with its releases still to come.
+        self.resting && self.records.are_all_durable()
     }
 
     fn closes_epoch(&self, checkpoint: &Checkpoint) -> bool {

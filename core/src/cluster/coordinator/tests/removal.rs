@@ -118,3 +118,17 @@ fn a_study_that_is_over_goes_on_when_somebody_wants_more_of_it() {
     world.finish();
     assert_eq!(world.last_states(study), undisturbed(6, 4));
 }
+
+#[test]
+fn cancelling_a_paused_study_releases_its_checkpoints() {
+    let mut world = World::new(2);
+    let study = world.submit("study", 4, 4, PRIORITY);
+    (0..8).for_each(|_| _ = world.step());
+    world.tell(ClusterEvent::Study { study, event: Event::PauseRequested });
+    while world.step() {}
+    let needed = |world: &World| world.catalog.study(study).unwrap().study.blobs();
+    let before = needed(&world);
+    world.tell(ClusterEvent::Study { study, event: Event::CancelRequested });
+    assert!(world.ended() && needed(&world).len() < before.len());
+    assert!(world.nodes.values().all(|node| node.blobs.is_subset(&needed(&world))));
+}
