@@ -1,0 +1,187 @@
+"""Lists the public interfaces of the installed Wallaby, one fact per line, by running it.
+
+To record a release: `python interfaces.py > ../../tests/released/interfaces-COMMIT.txt`.
+"""
+
+import inspect
+import json
+import pathlib
+import re
+import subprocess
+import tempfile
+import urllib.request
+
+import wallaby
+from wallaby.process import program
+
+STUDY = """
+data = { path = "data.csv", target = "y", partitions = 2, test = 0.2 }
+search = { sampler = "random", policy = "halving" }
+budget = { trials = 12, epochs = 2 }
+"""
+LOCAL = """check study.toml; run study.toml; extend runs/data-1 --trials +1; resume runs/data-1; list; models;
+devices; show runs/data-1; trials runs/data-1; best runs/data-1; hashes runs/data-1; report runs/data-1; clean;
+export runs/data-1 --format json; bench schedule --units 50"""
+REMOTE = """submit study.toml; watch data; status; status data; list; nodes; members; user list; events; show data;
+fetch data fetched"""
+FILES = ["run.json", "best/config.json", "best/test.json", "export/trials.json", "export/epochs.json"]
+
+
+def call(*arguments, folder=None, check=True):
+    done = subprocess.run([program(), *arguments], cwd=folder, capture_output=True, text=True, timeout=120)
+    assert not (check and done.returncode), (arguments, done.stderr)
+    return done.stdout if check else done.stderr
+
+
+def commands(*path):
+    text, name = call(*path, "--help"), " ".join(["wallaby", *path])
+    usage = re.search(r"^Usage: \S+(.*)", text, re.M)[1]
+    yield f"command {name}: requires {re.findall(r'--[a-z-]+', usage)} and {usage.count('<')} values"
+    for option in re.split(r"\n(?=  -\w, |      --)", text.partition("Options:")[2])[1:]:
+        short, flag, value = re.match(r" +(?:(-\w), )?(--[\w-]+)( <)?", option).groups()
+        yield from (f"flag {name} {it}{' VALUE' if value else ''}" for it in (short, flag) if it)
+        listed = re.search(r"\[possible\s+values:([^]]*)", option)
+        words = re.findall(r"[\w-]+", listed[1]) if listed else re.findall(r"^ +- ([\w-]+):", option, re.M)
+        yield from (f"flag {name} {flag} {word}" for word in words)
+        yield from (f"variable {name} {it}" for it in re.findall(r"\[variable:\s+(\w+)", option))
+    below = text.partition("Commands:\n")[2].partition("\n\n")[0]
+    for command in re.findall(r"^  (?!help\b)([\w-]+)", below, re.M):
+        yield from commands(*path, command)
+
+
+def choices(error):
+    """What an error says would have been valid."""
+    found = re.search(r"qqqqqq.*expected one of ([^;\n]*)", error)
+    return found[1].split(", ") if found else []
+
+
+def keys(folder):
+    def valid(setting):
+        return choices(call("check", "study.toml", "--set", setting, folder=folder, check=False))
+
+    for section in valid("qqqqqq=1"):
+        for key in valid(f"{section}.qqqqqq=1"):
+            yield f"study key {section}.{key}"
+            if key not in ("webhook", "group", "split", "target", "time", "positive"):
+                yield from (f"study key {section}.{key} = {it}" for it in valid(f"{section}.{key}=qqqqqq"))
+    for policy in valid("search.policy=qqqqqq"):
+        yield from (f"policy {policy}.{key}" for key in valid(f'search.policy={{name="{policy}", qqqqqq=1}}'))
+    yield from (f"range key {key}" for key in valid("search.space.dropout={low=0.0, high=0.5, qqqqqq=1}"))
+    for model in json.loads(call("models", "--json")):
+        yield from (f"parameter {model['family']}.{it['name']}" for it in model["parameters"])
+    for section in ("cluster", "node"):
+        (folder / "wrong.toml").write_text(f"{section}.qqqqqq = 1")
+        error = call("node", "--config", "wrong.toml", folder=folder, check=False)
+        yield from (f"cluster key {section}.{key}" for key in choices(error))
+
+
+def fields(path, value):
+    yield path
+    if isinstance(value, dict):
+        kind = f"({value['event']})" if "event" in value else ""
+        for key, inner in value.items():
+            yield from fields(f"{path}{kind}.{key}", inner)
+    elif isinstance(value, list):
+        for inner in value:
+            yield from fields(f"{path}[]", inner)
+
+
+def printed(lines, folder, *more):
+    for line in lines.split(";"):
+        rest = call(*line.split(), *more, "--json", folder=folder).strip()
+        while rest:
+            value, end = json.JSONDecoder().raw_decode(rest)
+            yield from fields(f"json {' '.join([*line.split(), *more[:1]])}: ", value)
+            rest = rest[end:].lstrip()
+
+
+def outputs(folder):
+    yield from printed(LOCAL, folder)
+    for name in FILES:
+        yield from fields(f"file {name}: ", json.loads((folder / "runs/data-1" / name).read_text()))
+    call("dev", "--nodes", "1", "--detach", folder=folder)
+    try:
+        call("user", "add", "reader", "--role", "viewer", "--cluster", "dev-cluster", folder=folder)
+        yield from printed("dev status", folder)
+        # Which events `watch` sees depends on timing; they are those of `run`.
+        yield from (it for it in printed(REMOTE, folder, "--cluster", "dev-cluster") if "json watch" not in it)
+    finally:
+        call("dev", "stop", folder=folder)
+
+
+def schema(path, node, document):
+    """Properties and their types, whatever the schemas are named."""
+    if not isinstance(node, dict):
+        return
+    if "$ref" in node:
+        yield from schema(path, document["components"]["schemas"][node["$ref"].split("/")[-1]], document)
+    types = node.get("type", [])
+    yield from (f"{path}: {it}" for it in ([types] if isinstance(types, str) else types) if it != "null")
+    yield from (f"{path} = {it}" for it in node.get("enum", [node["const"]] if "const" in node else []))
+    for key, inner in node.get("properties", {}).items():
+        yield from list(schema(f"{path}.{key}", inner, document)) or [f"{path}.{key}"]
+    yield from schema(f"{path}[]", node.get("items") or node.get("additionalProperties"), document)
+    for inner in [*node.get("anyOf", []), *node.get("oneOf", []), *node.get("allOf", [])]:
+        yield from schema(path, inner, document)
+
+
+def operations(folder):
+    command = [program(), "ui", "--no-open", "--port", "0"]
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            root, token = server.stdout.readline().strip().split("/?token=")
+            request = urllib.request.Request(f"{root}/api/v1/openapi.json")
+            request.add_header("Authorization", f"Bearer {token}")
+            with urllib.request.urlopen(request, timeout=60) as response:
+                document = json.load(response)
+        finally:
+            server.terminate()
+    for route, methods in document["paths"].items():
+        shared = methods.pop("parameters", [])
+        for method, operation in methods.items():
+            name, parameters = f"rest {method.upper()} {route}", shared + operation.get("parameters", [])
+            required = sorted(it["name"] for it in parameters if it.get("required"))
+            yield f"{name}: {operation.get('operationId')}, requires {required}"
+            for it in parameters:
+                yield from schema(f"{name} {it['in']} {it['name']}", it["schema"], document)
+            responses = {status: it for status, it in operation["responses"].items() if status.startswith("2")}
+            for part, body in {"request": operation.get("requestBody", {}), **responses}.items():
+                for media, content in body.get("content", {}).items():
+                    needs = sorted(content.get("schema", {}).get("required", [])) if part == "request" else []
+                    yield f"{name} {part} {media}, requires {needs}"
+                    yield from schema(f"{name} {part} ", content.get("schema"), document)
+
+
+def signatures(name, value):
+    yield f"python {name}"
+    if inspect.isclass(value):
+        for key, member in inspect.getmembers(value):
+            if not key.startswith("_") and not hasattr(Exception, key):
+                yield from signatures(f"{name}.{key}", member)
+            elif key.startswith("__") and inspect.isfunction(member) and "annotate" not in key:
+                yield from signatures(f"{name}.{key}", member)
+        attributes = re.findall(r"self\.([a-z]\w*)(?:: [^=\n]+)? = ", inspect.getsource(value))
+        yield from (f"python {name}.{attribute}" for attribute in attributes)
+    elif inspect.isfunction(value):
+        parameters = inspect.signature(value).parameters.values()
+        named = [it for it in parameters if it.kind not in (it.VAR_POSITIONAL, it.VAR_KEYWORD)]
+        yield f"python {name}: requires {[it.name for it in named if it.default is it.empty]}"
+        for position, it in enumerate(parameters):
+            where = f"position {position}" if it.kind == it.POSITIONAL_OR_KEYWORD else it.kind.description
+            yield f"python {name}({it.name}{'' if it.default is it.empty else f'={it.default!r}'}): {where}"
+
+
+def interfaces():
+    with tempfile.TemporaryDirectory() as name:
+        folder = pathlib.Path(name)
+        (folder / "study.toml").write_text(STUDY)
+        (folder / "data.csv").write_text(
+            "x,c,y\n" + "".join(f"{i % 17},{'pq'[i % 2]},{i % 3}\n" for i in range(200))
+        )
+        facts = {*commands(), *keys(folder), *outputs(folder), *operations(folder)}
+    facts.update(*(signatures(f"wallaby.{name}", getattr(wallaby, name)) for name in wallaby.__all__))
+    return {fact.strip() for fact in facts}
+
+
+if __name__ == "__main__":
+    print(*sorted(interfaces()), sep="\n")
