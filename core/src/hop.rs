@@ -11,6 +11,7 @@
 //! or when the slot has been idle for long enough ([`Planner::wake_at`]).
 
 mod free;
+pub mod makespan;
 mod ready;
 mod rotation;
 mod shortage;

@@ -1,8 +1,5 @@
-//! The planner: priorities one by one, properties of every plan, and how close whole studies
-//! come to the shortest possible time.
+//! The planner: priorities one by one, and properties of every plan.
 
-#[path = "hop_tests/makespan.rs"]
-mod makespan;
 #[path = "hop_tests/properties.rs"]
 mod properties;
 

@@ -1,5 +1,8 @@
 //! `wallaby bench`: how fast Wallaby decides and trains, and how good its searches are.
 
+mod cluster;
+mod dispatch;
+mod makespan;
 mod measure;
 mod python;
 mod schedule;
@@ -26,6 +29,8 @@ pub(super) struct BenchArgs {
 #[derive(Debug, Subcommand)]
 enum What {
     Schedule(schedule::ScheduleArgs),
+    Dispatch(dispatch::DispatchArgs),
+    Cluster(cluster::ClusterBenchArgs),
     Python(python::PythonArgs),
     Search(search::SearchArgs),
     Train(train::TrainArgs),
@@ -34,6 +39,8 @@ enum What {
 pub(super) fn bench(args: &BenchArgs, registry: &Registry) -> Outcome {
     match &args.what {
         What::Schedule(args) => schedule::schedule(args),
+        What::Dispatch(args) => dispatch::dispatch(args),
+        What::Cluster(args) => cluster::cluster(args, registry),
         What::Python(args) => python::python(args),
         What::Search(args) => search::search(args),
         What::Train(args) => train::train(args, registry),

@@ -13,7 +13,11 @@ use wallaby_core::cluster::scale::{Case, World};
 Example:
   wallaby bench schedule
   wallaby bench schedule --scale --json
-  wallaby bench schedule --nodes 4 --trials 100000 --under-way 10000")]
+  wallaby bench schedule --nodes 4 --trials 100000 --under-way 10000
+  wallaby bench schedule --draws 30
+
+With --draws, costs are equal, or trials differ up to sixfold (models), or nodes up to twofold (nodes);
+5 epochs, 3 % jitter. `cerebro` is random order with a barrier after each epoch and free validation.")]
 pub(super) struct ScheduleArgs {
     /// 1,000 nodes and 100,000 trials, unless it is said otherwise, in place of 10 and 1,000
     #[arg(long)]
@@ -36,6 +40,10 @@ pub(super) struct ScheduleArgs {
     /// End after so many units
     #[arg(long, value_name = "N", default_value_t = u64::MAX, hide_default_value = true)]
     units: u64,
+    /// Measure the makespan instead, over its lower bound max(busiest slot, longest trial), in N draws
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    #[arg(conflicts_with_all = ["scale", "nodes", "slots", "trials", "under_way", "partitions", "units"])]
+    draws: Option<u64>,
     /// As JSON
     #[arg(long)]
     json: bool,
@@ -52,6 +60,10 @@ struct Measured {
 }
 
 pub(super) fn schedule(args: &ScheduleArgs) -> Outcome {
+    if let Some(draws) = args.draws {
+        show(&super::makespan::makespans(draws, args.json));
+        return Ok(Code::Done);
+    }
     let (nodes, trials) = if args.scale { (1_000, 100_000) } else { (10, 1_000) };
     let nodes = args.nodes.unwrap_or(nodes);
     let case = Case {

@@ -51,6 +51,11 @@ impl NodeProcess {
     /// # Errors
     /// It runs already, or cannot be started.
     pub(crate) fn start(&self) -> Result<Child, Error> {
+        self.start_with(&[])
+    }
+
+    /// As [`NodeProcess::start`], with additional environment variables.
+    pub(crate) fn start_with(&self, variables: &[(&str, &str)]) -> Result<Child, Error> {
         let path = self.pid_file();
         let trouble = |source| Error::file(&path, source);
         let mut pid_file = self.lock()?;
@@ -65,6 +70,7 @@ impl NodeProcess {
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(theirs)) {
             command.env_remove(name);
         }
+        command.envs(variables.iter().copied());
         command.stdin(Stdio::from(pid_file.try_clone().map_err(trouble)?));
         command.stdout(Stdio::from(log.try_clone().map_err(trouble)?)).stderr(Stdio::from(log));
         let child = command.process_group(0).spawn();
@@ -139,7 +145,7 @@ impl NodeProcess {
     ///
     /// # Errors
     /// The system refuses.
-    fn signal(&self, signal: Signal) -> Result<bool, Error> {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<bool, Error> {
         let pid = self.running()?.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         let Some(pid) = pid else { return Ok(false) };
         match kill_process(pid, signal) {

@@ -2,8 +2,13 @@
 //! done, over the lower bound max(busiest slot, longest trial), with the durations that were drawn
 //! (open shop, as in Nakandala et al., "Cerebro", VLDB 2020, section 5.1).
 
-use super::*;
-use crate::simulation::Random;
+use super::{Assignment, Candidate, Planner, Situation, URGENT, open_steps};
+use crate::ids::{Moment, NodeId, PartitionId, SlotId, TrialId};
+use crate::membership::{Offer, View};
+use crate::random::Random;
+use crate::spec::Order;
+use crate::unit::Step;
+use std::collections::{BTreeMap, BTreeSet};
 
 const EPOCHS: u32 = 5;
 /// Milliseconds of an ordinary unit, for the planner's estimates.
@@ -12,11 +17,10 @@ const UNIT_MILLIS: f64 = 1000.0;
 const VALIDATION: f64 = 0.25;
 /// A unit takes up to this part more or less than expected.
 const JITTER: f64 = 0.03;
-const DRAWS: u64 = 8;
 
 /// How durations of units differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Costs {
+pub enum Costs {
     /// All trials and all nodes are alike.
     Equal,
     /// Trials are up to six-fold apart, uniformly.
@@ -122,15 +126,48 @@ impl Race {
         self
     }
 
+    /// Each idle node takes a random idle trial that has not visited it yet.
+    fn run_epoch_to_barrier(&mut self) {
+        let trials: BTreeSet<TrialId> = (0..self.runners.len() as u32).map(TrialId).collect();
+        let mut open: Vec<_> = self.slowness.keys().map(|node| (*node, trials.clone())).collect();
+        let (mut idle, mut running) = (trials, BTreeMap::new());
+        loop {
+            for (node, open) in &mut open {
+                let ready: Vec<TrialId> = open.intersection(&idle).copied().collect();
+                if !running.contains_key(node) && !ready.is_empty() {
+                    let trial = self.random.pick(&ready);
+                    open.remove(&trial);
+                    idle.remove(&trial);
+                    running.insert(*node, (self.spend(trial, *node, 1.0), trial));
+                }
+            }
+            let first = running.iter().min_by(|(_, a), (_, b)| a.0.total_cmp(&b.0));
+            let Some((&node, &(end, trial))) = first else { return };
+            self.now = end;
+            running.remove(&node);
+            idle.insert(trial);
+        }
+    }
+
+    fn ratio(&self) -> f64 {
+        let trained = self.runners.iter().map(|runner| runner.trained);
+        self.now / self.busy.values().copied().chain(trained).fold(0.0, f64::max)
+    }
+
     fn start(&mut self, assignment: Assignment) {
-        let node = assignment.slot.node;
-        let runner = &mut self.runners[assignment.trial.0 as usize];
         let units = if assignment.step == Step::Validate { VALIDATION } else { 1.0 };
+        let end = self.spend(assignment.trial, assignment.slot.node, units);
+        self.running.insert(assignment.slot, (end, assignment));
+    }
+
+    /// Draws and accounts for the duration of work that starts now; returns its end.
+    fn spend(&mut self, trial: TrialId, node: NodeId, units: f64) -> f64 {
+        let runner = &mut self.runners[trial.0 as usize];
         let luck = 1.0 + JITTER * (2.0 * self.random.real() - 1.0);
         let duration = units * runner.size * self.slowness[&node] * luck;
         runner.trained += duration;
         *self.busy.entry(node).or_default() += duration;
-        self.running.insert(assignment.slot, (self.now + duration, assignment));
+        self.now + duration
     }
 
     fn line_up(&mut self, trial: u32) {
@@ -172,55 +209,87 @@ impl Race {
     }
 }
 
-/// The makespan over the lower bound, in the mean.
-fn ratio(order: Order, costs: Costs, size: (u32, u32), replicas: u32) -> f64 {
-    let ratios = (0..DRAWS).map(|seed| {
-        let done = Race::new(order, costs, size, replicas, seed).run();
-        let trained = done.runners.iter().map(|runner| runner.trained);
-        done.now / done.busy.values().copied().chain(trained).fold(0.0, f64::max)
-    });
-    ratios.sum::<f64>() / DRAWS as f64
+/// Who orders the units.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scheduler {
+    /// Our planner.
+    Planner(Order),
+    /// Cerebro's: random order, a barrier after each epoch. Its validation is not counted.
+    Cerebro,
 }
 
-#[test]
-fn studies_take_little_more_than_the_shortest_possible_time() {
-    for costs in [Costs::Equal, Costs::Models, Costs::Nodes] {
-        for size in [(8, 8), (16, 8), (16, 16), (32, 8)] {
-            let rotation = ratio(Order::Rotation, costs, size, 1);
-            assert!(rotation <= 1.02, "{size:?} {costs:?}: {rotation}");
-            let (free, plenty) = (ratio(Order::Free, costs, size, 1), size.0 >= 2 * size.1);
-            assert!(free <= if plenty { 1.02 } else { 1.05 }, "{size:?} {costs:?}: {free}");
+/// The makespan over its lower bound, for `(trials, nodes)` and the durations that `seed` draws.
+pub fn ratio(scheduler: Scheduler, costs: Costs, size: (u32, u32), seed: u64) -> f64 {
+    match scheduler {
+        Scheduler::Planner(order) => Race::new(order, costs, size, 1, seed).run().ratio(),
+        Scheduler::Cerebro => {
+            let mut race = Race::new(Order::Free, costs, size, 1, seed);
+            (0..EPOCHS).for_each(|_| race.run_epoch_to_barrier());
+            race.ratio()
         }
     }
 }
 
-#[test]
-fn a_single_trial_on_a_single_node_takes_the_shortest_time() {
-    for order in [Order::Rotation, Order::Free] {
-        assert!((ratio(order, Costs::Models, (1, 1), 1) - 1.0).abs() < 1e-9, "{order:?}");
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-#[test]
-fn replicas_cost_no_more_than_a_twentieth() {
-    for (trials, nodes, replicas) in [(8, 8, 2), (16, 8, 2), (16, 8, 3), (12, 6, 2), (9, 4, 2)] {
-        let ratio = ratio(Order::Rotation, Costs::Equal, (trials, nodes), replicas);
-        assert!(ratio <= 1.05, "{trials} trials, {nodes} nodes, {replicas} holders: {ratio}");
+    const DRAWS: u64 = 8;
+
+    /// The mean over some draws.
+    fn ratio(order: Order, costs: Costs, size: (u32, u32), replicas: u32) -> f64 {
+        let ratios =
+            (0..DRAWS).map(|seed| Race::new(order, costs, size, replicas, seed).run().ratio());
+        ratios.sum::<f64>() / DRAWS as f64
     }
-    for order in [Order::Rotation, Order::Free] {
-        for size in [(8, 8), (16, 8)] {
-            let ratio = ratio(order, Costs::Equal, size, size.1);
-            assert!(ratio <= 1.05, "{order:?}, {size:?}, all on all: {ratio}");
+
+    #[test]
+    fn random_order_with_barriers_is_slower_when_trials_are_few() {
+        let cerebro = super::ratio(Scheduler::Cerebro, Costs::Equal, (8, 8), 0);
+        assert!((1.1..2.0).contains(&cerebro), "{cerebro}");
+    }
+
+    #[test]
+    fn studies_take_little_more_than_the_shortest_possible_time() {
+        for costs in [Costs::Equal, Costs::Models, Costs::Nodes] {
+            for size in [(8, 8), (16, 8), (16, 16), (32, 8)] {
+                let rotation = ratio(Order::Rotation, costs, size, 1);
+                assert!(rotation <= 1.02, "{size:?} {costs:?}: {rotation}");
+                let (free, plenty) = (ratio(Order::Free, costs, size, 1), size.0 >= 2 * size.1);
+                assert!(free <= if plenty { 1.02 } else { 1.05 }, "{size:?} {costs:?}: {free}");
+            }
         }
     }
-}
 
-#[test]
-fn a_newcomer_is_used_although_no_trial_has_to_go_there() {
-    // Three nodes hold everything among them; a fourth holds each partition as the last one.
-    let mut race = Race::new(Order::Rotation, Costs::Equal, (8, 3), 2, 1);
-    race.join(NodeId(4), (0..3).map(|partition| (PartitionId(partition), 9)).collect(), 1.0);
-    let done = race.run();
-    let ratio = done.now / (done.busy.values().sum::<f64>() / 4.0);
-    assert!(ratio <= 1.15, "{ratio} of the shortest time on four nodes");
+    #[test]
+    fn a_single_trial_on_a_single_node_takes_the_shortest_time() {
+        for order in [Order::Rotation, Order::Free] {
+            assert!((ratio(order, Costs::Models, (1, 1), 1) - 1.0).abs() < 1e-9, "{order:?}");
+        }
+    }
+
+    #[test]
+    fn replicas_cost_no_more_than_a_twentieth() {
+        for (trials, nodes, replicas) in [(8, 8, 2), (16, 8, 2), (16, 8, 3), (12, 6, 2), (9, 4, 2)]
+        {
+            let ratio = ratio(Order::Rotation, Costs::Equal, (trials, nodes), replicas);
+            assert!(ratio <= 1.05, "{trials} trials, {nodes} nodes, {replicas} holders: {ratio}");
+        }
+        for order in [Order::Rotation, Order::Free] {
+            for size in [(8, 8), (16, 8)] {
+                let ratio = ratio(order, Costs::Equal, size, size.1);
+                assert!(ratio <= 1.05, "{order:?}, {size:?}, all on all: {ratio}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_newcomer_is_used_although_no_trial_has_to_go_there() {
+        // Three nodes hold everything among them; a fourth holds each partition as the last one.
+        let mut race = Race::new(Order::Rotation, Costs::Equal, (8, 3), 2, 1);
+        race.join(NodeId(4), (0..3).map(|partition| (PartitionId(partition), 9)).collect(), 1.0);
+        let done = race.run();
+        let ratio = done.now / (done.busy.values().sum::<f64>() / 4.0);
+        assert!(ratio <= 1.15, "{ratio} of the shortest time on four nodes");
+    }
 }
