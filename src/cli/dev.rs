@@ -74,6 +74,9 @@ enum Action {
         /// The node
         #[arg(value_name = "NODE")]
         node: String,
+        /// No effect: a node that has lost its disk rejoins automatically
+        #[arg(long = "rejoin")]
+        _rejoin: bool,
         #[command(flatten)]
         folder: Folder,
     },
@@ -120,7 +123,7 @@ pub(super) fn dev(args: &DevArgs) -> Outcome {
     use foreground as run;
     match &args.action {
         None => block_on(run::run(args)),
-        Some(Action::Start { node, folder }) => block_on(run::start(node, &folder.path())),
+        Some(Action::Start { node, folder, .. }) => block_on(run::start(node, &folder.path())),
         Some(Action::Stop { node, folder }) => block_on(run::stop(node.as_deref(), &folder.path())),
         Some(Action::Status { folder, json }) => run::status(&folder.path(), *json),
     }

@@ -33,6 +33,9 @@ pub(super) struct NodeArgs {
     /// The configuration file [variable: WALLABY_CLUSTER]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// No effect: a node that has lost its disk rejoins automatically
+    #[arg(long = "rejoin")]
+    _rejoin: bool,
     #[command(flatten)]
     settings: Settings,
 }

@@ -334,22 +334,25 @@ fn is_numbered(data: &Field<'_>) -> bool {
     matches!(&data.node.content, Content::Text(text) if text.contains(names::NUMBER))
 }
 
-/// How many nodes vote.
+/// How many nodes vote: a number, or the length of a list of names.
 fn voters(field: &Field<'_>, report: &mut Report) -> Option<u32> {
-    match &field.node.content {
-        Content::Int(number) => {
-            if let Some(voters) = u32::try_from(*number).ok().filter(|it| is_voters(*it)) {
-                return Some(voters);
-            }
-            field.wrong("expected 1, 3, 5 or 7", report);
+    let is_name = |node: &Node| matches!(&node.content, Content::Text(it) if names::is_usable(it));
+    let count = match &field.node.content {
+        Content::Int(number) => u32::try_from(*number).ok(),
+        Content::List(items) if items.iter().all(is_name) => {
+            tracing::warn!(
+                voters = items.len(),
+                "cluster.voters lists names: only their number counts"
+            );
+            u32::try_from(items.len()).ok()
         }
-        _ => field.wrong(
-            "expected how many nodes vote, 1, 3, 5 or 7: nodes find each other by the seeds, and their \
-             names do not matter",
-            report,
-        ),
+        _ => None,
+    };
+    let count = count.filter(|count| is_voters(*count));
+    if count.is_none() {
+        field.wrong("expected 1, 3, 5 or 7", report);
     }
-    None
+    count
 }
 
 fn read_text(path: &Path) -> Result<String, Error> {

@@ -96,9 +96,8 @@ fn every_mistake_names_its_line_its_value_and_what_was_expected() {
         (voters, "voters = 4", "4: cluster.voters = 4: expected 1, 3, 5 or 7"),
         (
             voters,
-            "voters = [\"a\", \"b\", \"c\"]",
-            "4: cluster.voters = [\"a\", \"b\", \"c\"]: expected how many nodes vote, 1, 3, 5 or 7: nodes \
-             find each other by the seeds, and their names do not matter",
+            "voters = [\"a\", \"b\"]",
+            "4: cluster.voters = [\"a\", \"b\"]: expected 1, 3, 5 or 7",
         ),
         (
             "replicas = 2",
@@ -242,4 +241,14 @@ fn every_setting_can_be_given_without_a_file() {
         nothing.starts_with("configuration: cluster.secret_file: missing, expected "),
         "{nothing}"
     );
+}
+
+#[test]
+fn a_list_of_voters_means_its_length() {
+    let file = NODE.replace("voters = 3", "voters = ['a', 'b', 'c', 'd', 'e']");
+    assert_eq!(node(&file, &Given::nothing()).unwrap().voters, 5);
+    for (names, count) in [("node1", 1), ("a,b,c", 3)] {
+        let flag = Settings([("voters", names.to_owned())].into());
+        assert_eq!(node(&file, &Given::of(&flag, |_| None)).unwrap().voters, count);
+    }
 }
