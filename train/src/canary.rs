@@ -1,12 +1,15 @@
 //! The numerics class of a device: machines whose canaries agree compute the same bits.
 //! Vector width and cache sizes change the order of sums; nothing else of a machine is asked.
 
+use crate::checkpoint::{Checkpoint, digest_of};
 use crate::family::{Family, Unit};
 use crate::synthetic;
 use crate::{Architecture, Batch, Device, InputLayer, Mode, Network, Neural, Progress, UnitError};
 use burn::module::Module;
 use burn::nn::{BatchNorm, BatchNormConfig, Linear, LinearConfig};
 use burn::tensor::{Tensor, activation};
+use safetensors::tensor::TensorView;
+use std::collections::BTreeMap;
 use wallaby_core::ids::Digest;
 use wallaby_core::parameter::{Parameter, complete};
 use wallaby_core::seed::Seed;
@@ -74,12 +77,36 @@ impl Architecture for ProbeArchitecture {
 pub fn canary(device: &Device) -> Result<Digest, UnitError> {
     let (problem, partition) = synthetic::regression(0, 75, INPUTS);
     let family = Neural(ProbeArchitecture);
-    let given = Config::from([("batch_size".to_owned(), Value::Int(16))]);
+    // Explicit, so that a changed default does not change the class.
+    let given = [
+        ("batch_size", Value::Int(16)),
+        ("optimizer", "adam".into()),
+        ("schedule", "constant".into()),
+        ("learning_rate", Value::Float(1e-3)),
+        ("beta1", Value::Float(0.9)),
+        ("beta2", Value::Float(0.999)),
+        ("epsilon", Value::Float(1e-8)),
+    ];
+    let off =
+        ["warmup", "weight_decay", "clip", "average", "huber"].map(|it| (it, Value::Float(0.0)));
+    let given: Config = given.into_iter().chain(off).map(|(name, it)| (name.into(), it)).collect();
     let config = complete(&family.parameters(), &given);
     let seed = Seed::of_study(0).child("canary");
     let progress = Progress::default();
     let unit = Unit::first(&config, &problem, seed, device, &progress);
-    Ok(Digest::of(&family.train(&unit, &partition)?.state))
+    let state = family.train(&unit, &partition)?.state;
+    Ok(class_of(Checkpoint::parse(&state)?.tensors))
+}
+
+/// A digest of the tensors alone, whatever else a checkpoint holds. The framing is frozen: stored
+/// studies recorded classes that were computed over exactly these bytes.
+fn class_of(tensors: BTreeMap<String, TensorView<'_>>) -> Digest {
+    let digest = digest_of("canary", "adam", 5, &tensors);
+    let frame = format!(
+        r#"{{"format":"wallaby checkpoint 1","family":"canary","optimizer":"adam","steps":5,"digest":"{digest}"}}"#
+    );
+    let bytes = safetensors::serialize(tensors, Some([("wallaby".to_owned(), frame)].into()));
+    Digest::of(&bytes.expect("tensors that were just read can be written"))
 }
 
 #[cfg(test)]
@@ -97,6 +124,16 @@ mod tests {
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()
         });
         assert_eq!(others, [digest; 3]);
+    }
+
+    #[test]
+    fn the_class_of_given_tensors_never_changes() {
+        let view = TensorView::new(safetensors::Dtype::F32, vec![1], &[0, 0, 128, 63]).unwrap();
+        let class = class_of([("weights.w".to_owned(), view)].into());
+        assert_eq!(
+            class.to_string(),
+            "0588dff5419741b5fbbb2d13043d80178b1cdb60de94789f55577a9a78bedaca"
+        );
     }
 
     #[test]

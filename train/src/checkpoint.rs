@@ -90,7 +90,7 @@ impl State<'_> {
 #[derive(Debug)]
 pub(crate) struct Checkpoint<'a> {
     pub(crate) header: Header,
-    tensors: BTreeMap<String, TensorView<'a>>,
+    pub(crate) tensors: BTreeMap<String, TensorView<'a>>,
 }
 
 impl<'a> Checkpoint<'a> {
@@ -223,15 +223,24 @@ fn write(
         .map_err(|error| CheckpointError::Unwritable(error.to_string()))
 }
 
-/// Every part goes in with its length, so that no two different states have one input.
 fn digest(header: &Header, tensors: &BTreeMap<String, TensorView<'_>>) -> String {
+    digest_of(&header.family, &header.optimizer, header.steps, tensors)
+}
+
+/// Every part goes in with its length, so that no two different states have one input.
+pub(crate) fn digest_of(
+    family: &str,
+    optimizer: &str,
+    steps: u64,
+    tensors: &BTreeMap<String, TensorView<'_>>,
+) -> String {
     let mut hasher = blake3::Hasher::new();
     let mut add = |bytes: &[u8]| {
         hasher.update(&(bytes.len() as u64).to_le_bytes()).update(bytes);
     };
-    add(header.family.as_bytes());
-    add(header.optimizer.as_bytes());
-    add(&header.steps.to_le_bytes());
+    add(family.as_bytes());
+    add(optimizer.as_bytes());
+    add(&steps.to_le_bytes());
     for (name, view) in tensors {
         add(name.as_bytes());
         view.shape().iter().for_each(|length| add(&(*length as u64).to_le_bytes()));
