@@ -28,10 +28,10 @@ const BUDGET: [(&str, &str); 5] = [
 ];
 
 /// A key with its value then and now; `None` where it is not given.
-type Change = (String, Option<Json>, Option<Json>);
+pub(crate) type Change = (String, Option<Json>, Option<Json>);
 
 /// What differs between two studies in canonical form, by key.
-fn changes(then: &str, now: &str) -> Vec<Change> {
+pub(crate) fn changes(then: &str, now: &str) -> Vec<Change> {
     let (then, now) = (leaves(then), leaves(now));
     let keys: std::collections::BTreeSet<&String> = then.keys().chain(now.keys()).collect();
     let change = |key: &String| (key.clone(), then.get(key).cloned(), now.get(key).cloned());
@@ -68,11 +68,6 @@ pub(crate) fn with_its_budget(study: &Study, file: &StudyFile) -> String {
         *budget = now["budget"].clone();
     }
     then.to_string()
-}
-
-/// Whether two studies in canonical form come to the same, if their data does.
-pub(crate) fn is_same(then: &str, now: &str) -> bool {
-    changes(then, now).is_empty()
 }
 
 /// Says how the study that is to be run differs from the unfinished run in a folder, and what each

@@ -15,12 +15,13 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::journal::format1::ORIGINAL;
 use wallaby_core::ids::Digest;
 use wallaby_core::study::Phase;
 
 /// The folders that Wallaby makes in a run folder. Others may have put something into them.
-const FOLDERS: [&str; 7] =
-    ["blobs", "running", orders::FOLDER, "best", "export", TENSORBOARD, LOGS];
+const FOLDERS: [&str; 8] =
+    ["blobs", "running", orders::FOLDER, "best", "export", TENSORBOARD, LOGS, ORIGINAL];
 
 /// The files that Wallaby writes, but for those of `blobs/` and `running/`. `run.json` goes last
 /// but for the lock: as long as it is there, a removal that was interrupted can be done again.
@@ -185,7 +186,9 @@ fn own(folder: &RunFolder) -> Vec<PathBuf> {
     let events =
         below(&folder.join(TENSORBOARD)).into_iter().filter(|it| name_of(it).ends_with(".wallaby"));
     let logs = entries(&folder.join(LOGS)).into_iter().filter(|path| is_log(path));
-    let written = of_best.chain(events).chain(logs);
+    let original = Some(folder.join(ORIGINAL)).filter(|path| path.is_dir() && !path.is_symlink());
+    let original = original.into_iter().flat_map(|path| own(&RunFolder::at(&path)));
+    let written = of_best.chain(events).chain(logs).chain(original);
     let all = blobs.chain(slots).chain(orders).chain(journals).chain(written).chain(files);
     let own: Vec<PathBuf> = all.filter(|path| !is_linked(path)).collect();
     paths.extend(own);

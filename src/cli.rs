@@ -67,7 +67,7 @@ fn exit_codes() -> String {
     "Exit codes:".to_owned() + &Code::value_variants().iter().map(line).collect::<String>()
 }
 
-/// Finds good settings for a neural network, on one computer or on many.
+/// Fault-tolerant hyperparameter optimisation, on one machine or a cluster.
 #[derive(Debug, Parser)]
 #[command(name = "wallaby", version, after_help = exit_codes(), max_term_width = 100)]
 struct Cli {
@@ -320,7 +320,7 @@ fn shown(code: Code) -> Outcome {
 }
 
 /// Writes an error or a warning, each line with the program's name.
-fn report(text: &str) {
+pub(crate) fn report(text: &str) {
     use std::io::Write;
     let mut out = std::io::stderr().lock();
     for line in text.lines() {

@@ -14,12 +14,28 @@ use crate::table::aligned;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::path::Path;
+use wallaby_core::ids::Digest;
 use wallaby_core::models::{FAMILY, family_of};
 use wallaby_core::record::Conclusion;
 use wallaby_core::space::{Condition, Domain, Scale};
-use wallaby_core::study::Phase;
+use wallaby_core::study::{FORMAT_1_CLASS, Phase, Study};
 use wallaby_core::value::{Config, Value};
 use wallaby_data::Task;
+
+/// A numerics class, abbreviated as in `wallaby nodes`.
+pub(crate) fn class_name(class: Digest) -> String {
+    match class {
+        FORMAT_1_CLASS => "format 1".to_owned(),
+        class => format!("class {}", &class.to_string()[..8]),
+    }
+}
+
+/// Which numerics class computed which units.
+pub(crate) fn numerics_text(study: &Study) -> String {
+    let span =
+        |(class, since): (&Digest, &u64)| format!("{} from unit {}", class_name(*class), since + 1);
+    study.numerics.iter().zip(&study.numerics_since).map(span).collect::<Vec<_>>().join(", ")
+}
 
 /// A run with its facts.
 pub(crate) struct Description<'a> {
@@ -67,6 +83,7 @@ impl<'a> Description<'a> {
         facts.push(("search", self.search_text()));
         facts.extend(self.space_lines());
         facts.extend(self.importance_lines());
+        facts.extend((study.numerics.len() > 1).then(|| ("numerics", numerics_text(study))));
         facts.push(("time", self.time_text()));
         if self.recorded.distant.is_none() {
             facts.push(("size", self.size_text()));

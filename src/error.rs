@@ -347,6 +347,7 @@ fn code_of_journal(error: &JournalError) -> Code {
         JournalError::Damaged { .. } => Code::Damaged,
         JournalError::Newer { .. } | JournalError::InUse { .. } => Code::RunFolder,
         JournalError::Foreign { .. } | JournalError::Missing { .. } => Code::RunFolder,
+        JournalError::Format1 { .. } => Code::RunFolder,
         JournalError::Full { .. } => Code::StorageFull,
         _ => Code::Unexpected,
     }

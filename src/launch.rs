@@ -271,7 +271,8 @@ impl Understood {
             whole.extend(Digest::of(&known).0);
         }
         let document = file.canonical();
-        let creation = Creation { spec, manifest, document, fingerprint: Digest::of(&whole) };
+        let (fingerprint, stated) = (Digest::of(&whole), Some(file.stated.clone()));
+        let creation = Creation { spec, manifest, document, fingerprint, stated };
         creation.check().map_err(|error| Error::Unfit(format!("{}: {error}", file.file_name())))?;
         Ok(Prepared { file, creation, parts, _folder: folder })
     }

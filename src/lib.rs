@@ -50,6 +50,7 @@ mod refusal;
 mod report;
 mod results;
 pub mod run_folder;
+mod same_study;
 mod scratch;
 mod sheet;
 mod signals;
@@ -64,3 +65,7 @@ mod whole_file;
 pub use error::Error;
 pub use wallaby_train::{Family, Registry};
 pub use {wallaby_core, wallaby_data, wallaby_train};
+
+#[cfg(doctest)]
+#[doc = include_str!("../tests/released/doc_examples.md")]
+struct ReleasedExamples;

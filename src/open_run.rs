@@ -1,13 +1,15 @@
 //! A run folder opened to run its study: the data folder of a cluster of one node, and the study in
 //! it. Which folder that is, whose it is, and what an earlier process left there.
 
-use crate::changes::{choices, is_same, with_its_budget};
+use crate::changes::{choices, with_its_budget};
 use crate::error::Error;
 use crate::launch::{
     Prepared, THIS_NODE, read_study, restore_data, slots_of, source_of, understand, workbench_on,
 };
-use crate::recorded::{Facts, Recorded, facts, replay, study_file};
+use crate::recorded::{Facts, Recorded, facts, migrate, replay, study_file};
+use crate::run_folder::resume_command;
 use crate::run_folder::{About, FolderError, Lock, RunFolder};
+use crate::same_study::adopt;
 use crate::study_file::StudyFile;
 use std::path::Path;
 use std::sync::Arc;
@@ -31,11 +33,14 @@ pub(crate) const THE_STUDY: StudyId = StudyId(0);
 
 /// Which run folder a command is to work in.
 pub(crate) fn choose_folder(
-    prepared: &Prepared,
+    prepared: &mut Prepared,
     run: Option<&Path>,
     runs: &Path,
     new: bool,
 ) -> Result<(RunFolder, Lock), Error> {
+    if !new {
+        recognise(prepared, run, runs)?;
+    }
     let study = &prepared.creation.spec.name;
     let fingerprint = prepared.creation.fingerprint.to_string();
     if let Some(path) = run {
@@ -60,21 +65,46 @@ pub(crate) fn choose_folder(
     }
     if let Some(run) = newest.filter(|run| !new && waits_for_its_user(run)) {
         let lock = run.lock()?;
-        let Creation { document, manifest, .. } = &prepared.creation;
+        let document = &prepared.creation.document;
         let then = match Recorded::read_locked(run.clone(), &lock) {
-            Ok(Recorded { study, .. }) => {
-                let then = with_its_budget(&study, &prepared.file);
-                if study.creation.manifest == *manifest && is_same(&then, document) {
-                    return Ok((run, lock));
-                }
-                then
-            }
+            Ok(Recorded { study, .. }) => with_its_budget(&study, &prepared.file),
             Err(_) => std::fs::read_to_string(run.join("study.json")).unwrap_or_default(),
         };
         let choices = choices(run.path(), &then, document);
         return Err(FolderError::Changed { choices }.into());
     }
     new_folder(runs, study, last)
+}
+
+/// Makes `prepared` the study of a run that it would resume, if the two differ only in defaults or in
+/// a budget that was extended since.
+fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result<(), Error> {
+    let folders = match run {
+        Some(path) => vec![(0, RunFolder::at(path))],
+        None => RunFolder::runs_of(runs, &prepared.creation.spec.name)?,
+    };
+    let fingerprint = prepared.creation.fingerprint.to_string();
+    for (age, (_, folder)) in folders.into_iter().rev().enumerate() {
+        match folder.about() {
+            Ok(Some(about)) if about.ended && run.is_none() => continue,
+            Ok(Some(about)) if about.fingerprint == fingerprint => break,
+            _ => {}
+        }
+        let Ok(Recorded { entries, study, folder, .. }) = Recorded::look(folder) else { continue };
+        if adopt(prepared, &entries, Some(&study)) {
+            break;
+        }
+        if age == 0 && study.began_in_format_1() {
+            let (path, resume) = (folder.path().display(), resume_command(folder.path()));
+            let other = if run.is_some() { "another `--run`" } else { "`--new`" };
+            let choices = format!(
+                "{path} was started in format 1, so its data cannot be compared with this study's\n\
+                 `{resume}` resumes it with its stored data and settings\n{other} starts a new run"
+            );
+            return Err(FolderError::Changed { choices }.into());
+        }
+    }
+    Ok(())
 }
 
 /// Refuses the folder of another study, and any study's if a `new` one is to begin.
@@ -155,6 +185,7 @@ impl OpenRun {
         registry: &Registry,
     ) -> Result<Self, Error> {
         let begun = folder.about()?;
+        migrate(&folder, &lock)?;
         if let (None, Some(prepared)) = (&begun, &prepared) {
             folder.write("study.json", prepared.creation.document.as_bytes())?;
             folder.set_about(&About::new(&prepared.file.name, prepared.creation.fingerprint))?;

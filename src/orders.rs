@@ -6,6 +6,7 @@ use crate::run_folder::{FolderError, Lock, RunFolder};
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use wallaby_core::encoding::{Format, decode, encode};
 use wallaby_core::engine::Event;
 
 /// The folder of the orders in a run folder.
@@ -42,22 +43,34 @@ impl Order {
     }
 }
 
-/// The orders that nobody has taken yet, the oldest first. What is none is left alone.
-pub(crate) fn waiting(folder: &RunFolder) -> Vec<Order> {
+/// The pending orders, oldest first; an error for each file that cannot be read.
+pub(crate) fn waiting(folder: &RunFolder) -> Vec<Result<Order, FolderError>> {
     let entries = fs::read_dir(folder.join(FOLDER)).into_iter().flatten().flatten();
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
     paths.retain(|path| is_order(path));
     paths.sort();
     let order = |path: PathBuf| {
-        let event = postcard::from_bytes(&fs::read(&path).ok()?).ok()?;
-        Some(Order { path, event })
+        let event = match fs::read(&path) {
+            // Taken or withdrawn in the meantime.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+            Err(error) => Err(error.to_string()),
+            Ok(bytes) => decode(&bytes).map_err(|error| error.to_string()),
+        };
+        Some(match event {
+            Ok(event) => Ok(Order { path, event }),
+            Err(why) => Err(FolderError::Order { path, why }),
+        })
     };
     paths.into_iter().filter_map(order).collect()
 }
 
 /// Takes back such orders that nobody has taken.
 pub(crate) fn withdraw(folder: &RunFolder, event: &Event) {
-    waiting(folder).into_iter().filter(|order| order.event == *event).for_each(Order::remove);
+    waiting(folder)
+        .into_iter()
+        .flatten()
+        .filter(|order| order.event == *event)
+        .for_each(Order::remove);
 }
 
 /// Whether a file has the name of an order.
@@ -72,7 +85,7 @@ pub(crate) fn is_order(path: &std::path::Path) -> bool {
 pub(crate) fn give(folder: &RunFolder, event: &Event) -> Result<Given, Error> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let name = format!("{FOLDER}/{now:032}-{}.order", std::process::id());
-    let bytes = postcard::to_stdvec(event).expect("an event has a binary form");
+    let bytes = encode(event, Format::NEWEST);
     folder.write(&name, &bytes)?;
     let (path, began) = (folder.join(&name), Instant::now());
     loop {

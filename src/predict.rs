@@ -40,7 +40,8 @@ pub(crate) fn predict(
     }
     let source = &file.data.spec.source;
     let data = Source { delimiter: source.delimiter, header: source.header, ..data.clone() };
-    let rows = data.read_unlabelled(&facts.transform, &facts.problem, keep)?;
+    let rows =
+        data.read_unlabelled_with(file.data.spec.decimal, &facts.transform, &facts.problem, keep)?;
     match facts.transform.horizon {
         0 => {}
         1 => warn("each answer is for the step after its row"),
@@ -74,7 +75,8 @@ pub(crate) fn rows_for(
     let (file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
     let source = &file.data.spec.source;
     let data = Source { delimiter: source.delimiter, header: source.header, ..data.clone() };
-    let rows = data.read_unlabelled(&facts.transform, &facts.problem, &[])?;
+    let rows =
+        data.read_unlabelled_with(file.data.spec.decimal, &facts.transform, &facts.problem, &[])?;
     Ok(rows.rows.to_bytes(facts.problem.inputs.image.map(|image| image.size)))
 }
 

@@ -1,5 +1,6 @@
 //! A run as its journal tells it, for commands that only read.
 
+use crate::cli::report;
 use crate::cluster::{Distant, RemoteStudy};
 use crate::code::Code;
 use crate::error::Error;
@@ -13,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_actors::history::entries_of;
-use wallaby_actors::journal::{Recovery, read_journal};
+use wallaby_actors::journal::{JournalError, Recovery, format1, read_journal};
+use wallaby_actors::private;
 use wallaby_core::cluster::label::Label;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, Entry};
@@ -97,9 +99,17 @@ impl Recorded {
     ///
     /// # Errors
     /// A damaged or newer journal.
-    pub(crate) fn read_locked(folder: RunFolder, _lock: &Lock) -> Result<Self, Error> {
+    pub(crate) fn read_locked(folder: RunFolder, lock: &Lock) -> Result<Self, Error> {
         let journal = folder.journal();
-        Self::from_journal(folder, &journal)
+        let read =
+            migrate(&folder, lock).and_then(|()| Self::from_journal(folder.clone(), &journal));
+        match read {
+            // The lock file may be writable although the journal is not.
+            Err(
+                error @ Error::Journal(JournalError::Storage { .. } | JournalError::Full { .. }),
+            ) => Self::from_copy(&folder).map_err(|_| error),
+            read => read,
+        }
     }
 
     /// As [`Recorded::read`], but reads a copy of the journal, also while the run is in use: the run as it
@@ -135,8 +145,20 @@ impl Recorded {
     fn from_copy(folder: &RunFolder) -> Result<Self, Error> {
         let scratch = Scratch::new(&std::env::temp_dir())?;
         let (journal, copy) = (folder.journal(), scratch.join("journal.redb"));
-        std::fs::copy(&journal, &copy).map_err(|source| Error::file(&journal, source))?;
-        Self::from_journal(folder.clone(), &copy)
+        // Not `fs::copy`, which would make the copy of a read-only journal read-only.
+        std::fs::File::open(&journal)
+            .and_then(|mut source| std::io::copy(&mut source, &mut private::create(&copy)?))
+            .map_err(|source| Error::file(&journal, source))?;
+        match Self::from_journal(folder.clone(), &copy) {
+            Err(Error::Journal(JournalError::Format1 { .. })) => {
+                format1::convert_copy(&copy)?;
+                Self::from_journal(folder.clone(), &copy)
+            }
+            Err(Error::Journal(JournalError::Newer { found, known, .. })) => {
+                Err(JournalError::Newer { path: journal, found, known }.into())
+            }
+            read => read,
+        }
     }
 
     fn from_journal(folder: RunFolder, journal: &Path) -> Result<Self, Error> {
@@ -243,6 +265,15 @@ impl Recorded {
     }
 }
 
+/// Migrates a run folder of format 1; does nothing to others.
+pub(crate) fn migrate(folder: &RunFolder, _lock: &Lock) -> Result<(), Error> {
+    if let Some(original) = format1::migrate_run(folder.path())? {
+        let (run, original) = (folder.path().display(), original.display());
+        report(&format!("migrated {run} from format 1; the original is kept in {original}"));
+    }
+    Ok(())
+}
+
 /// Folds a journal.
 pub(crate) fn replay(folder: &RunFolder, entries: &[Entry]) -> Result<Study, Error> {
     if entries.is_empty() {
@@ -264,8 +295,10 @@ pub(crate) fn replay(folder: &RunFolder, entries: &[Entry]) -> Result<Study, Err
 /// The study file in a journal.
 pub(crate) fn study_file(study: &Study, registry: &Registry) -> Result<StudyFile, Error> {
     let families = registry.declared();
-    StudyFile::parse(&study.creation.document, "study.json", &[], &families)
-        .map_err(Error::Mistakes)
+    let file = StudyFile::parse(&study.creation.document, "study.json", &[], &families);
+    let mut file = file.map_err(Error::Mistakes)?;
+    file.data.pin_defaults(study.partitions());
+    Ok(file)
 }
 
 /// The facts in a manifest.

@@ -19,7 +19,13 @@ fn creation() -> Creation {
     let manifest =
         Manifest { partitions: vec![blob], validation: blob, test: None, problem: String::new() };
     let document = r#"{"search": {"sampler": "random", "policy": {"name": "asha", "eta": 3}}}"#;
-    Creation { spec, manifest, document: document.to_owned(), fingerprint: Digest::of(b"test") }
+    Creation {
+        spec,
+        manifest,
+        document: document.to_owned(),
+        fingerprint: Digest::of(b"test"),
+        stated: None,
+    }
 }
 
 fn unit(trial: u32, step: Step) -> Unit {

@@ -90,6 +90,17 @@ pub enum FolderError {
         /// What is wrong.
         why: String,
     },
+    /// A pending `extend`, `enqueue`, `pause` or `cancel` cannot be read.
+    #[error(
+        "{path}: cannot read this pending request ({why}); to drop it, delete the file",
+        path = path.display()
+    )]
+    Order {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        why: String,
+    },
     /// Another process uses it.
     #[error(
         "{path} is in use by process {process}, expected no other; wait for it, or stop it with \

@@ -44,6 +44,7 @@ pub(crate) use summary::search_words;
 use node::{Content, Origin, Table};
 use report::Report;
 use section::Section;
+use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_core::models::Models;
 use wallaby_core::seed::Seed;
@@ -72,6 +73,8 @@ pub struct StudyFile {
     pub budget: Budget,
     /// How this machine runs the study.
     pub run: RunSection,
+    /// The dotted keys that the file or an override sets.
+    pub(crate) stated: BTreeSet<String>,
     /// The name of the file, for mistakes found after the data has been read.
     file: String,
     /// Where the keys of the data stand in it, for the same.
@@ -156,6 +159,16 @@ fn read_tree(text: &str, name: &str, report: &mut Report) -> Option<Table> {
     }
 }
 
+/// The keys of each section, and the settings of the policy.
+fn stated(root: &Table) -> BTreeSet<String> {
+    let sections = root.keys().map(|section| vec![section.as_str()]);
+    let keys = |path: Vec<&str>| {
+        let (table, prefix) = (overrides::inner(root, &path), path.join("."));
+        table.into_iter().flatten().map(move |(key, _)| format!("{prefix}.{key}"))
+    };
+    sections.chain([vec!["search", "policy"]]).flat_map(keys).collect()
+}
+
 /// Checks all sections. Where a mistake leaves a gap, something stands in for it: the report
 /// makes sure that nobody sees it.
 fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -> StudyFile {
@@ -186,6 +199,7 @@ fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -
         known,
         budget,
         run: run_section::check(root, report),
+        stated: stated(root),
         file: file.to_owned(),
         places: data_section::places(root),
     }

@@ -16,7 +16,7 @@ use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::record::{Commit, Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
-use wallaby_core::unit::Failure;
+use wallaby_core::unit::{Failure, Unit};
 use wallaby_train::{Progress, Registry, canary};
 
 /// What came of doing a trial again.
@@ -25,6 +25,8 @@ pub(crate) enum Verdict {
     Equal(usize),
     /// The first difference, in words.
     Different(String),
+    /// So many units are equal; the next was computed in another numerics class, and differs here.
+    OtherClass(usize, Unit, Digest),
 }
 
 /// How far doing a trial again has come.
@@ -33,8 +35,8 @@ enum Retraced {
     Whole(usize),
     /// To the state that was looked for.
     Found(Vec<u8>),
-    /// To the first difference, in words.
-    Different(String),
+    /// To the first difference, after `equal` units, in a unit that was computed in `class`.
+    Different { what: String, equal: usize, unit: Unit, class: Option<Digest> },
 }
 
 /// Verifies trials of one run.
@@ -70,12 +72,14 @@ impl Verifier {
         self.study.trials.iter().map(|trial| trial.id).collect()
     }
 
-    /// Whether this machine is of the numerics class that the run was recorded on; a run that
-    /// was recorded on several is on none.
-    pub(crate) fn same_numerics(&self) -> Result<bool, Error> {
-        let own =
-            canary(self.workbench.devices.first()).map_err(|e| Error::Unexpected(e.to_string()))?;
-        Ok(self.study.numerics.iter().all(|class| *class == own))
+    /// The study that is verified.
+    pub(crate) fn study(&self) -> &Study {
+        &self.study
+    }
+
+    /// The numerics class of this machine.
+    pub(crate) fn own_class(&self) -> Result<Digest, Error> {
+        canary(self.workbench.devices.first()).map_err(|error| Error::Unexpected(error.to_string()))
     }
 
     /// Makes all decisions of the study again; how many there were, or the first that is another one.
@@ -83,11 +87,14 @@ impl Verifier {
         check_decisions(&self.entries).map_err(|deviation| deviation.to_string())
     }
 
-    /// Does a trial again.
-    pub(crate) fn verify(&self, id: TrialId) -> Result<Verdict, Error> {
+    /// Does a trial again on this machine, whose numerics class is `own`.
+    pub(crate) fn verify(&self, id: TrialId, own: Digest) -> Result<Verdict, Error> {
         Ok(match self.retrace(id, None)? {
             Retraced::Whole(units) => Verdict::Equal(units),
-            Retraced::Different(what) => Verdict::Different(what),
+            Retraced::Different { equal, unit, class: Some(class), .. } if class != own => {
+                Verdict::OtherClass(equal, unit, class)
+            }
+            Retraced::Different { what, .. } => Verdict::Different(what),
             Retraced::Found(_) => unreachable!("no state was looked for"),
         })
     }
@@ -100,7 +107,7 @@ impl Verifier {
     ) -> Result<Result<Vec<u8>, String>, Error> {
         Ok(match self.retrace(id, Some(wanted)) {
             Ok(Retraced::Found(state)) => Ok(state),
-            Ok(Retraced::Different(what)) => Err(what),
+            Ok(Retraced::Different { what, .. }) => Err(what),
             Ok(Retraced::Whole(_)) => Err(format!("{id} never had state {wanted}")),
             // With its data the way back to the state is lost.
             Err(Error::NotRedone { failure: failure @ Failure::DataUnusable(_), unit }) => {
@@ -120,10 +127,11 @@ impl Verifier {
         let mut units = 0;
         for entry in self.entries.iter().skip(1) {
             if let Some(commit) = commit_of(entry, id) {
-                units += 1;
-                if let Some(difference) = self.redo(&study, commit, &mut states)? {
-                    return Ok(Retraced::Different(difference));
+                if let Some(what) = self.redo(&study, commit, &mut states)? {
+                    let (unit, class) = (commit.unit, study.numerics.last().copied());
+                    return Ok(Retraced::Different { what, equal: units, unit, class });
                 }
+                units += 1;
                 if let Some(state) = wanted.and_then(|wanted| states.remove(&wanted)) {
                     return Ok(Retraced::Found(state));
                 }
@@ -133,9 +141,11 @@ impl Verifier {
                 && *trial == id
                 && let Some(begins) = study.trial(id).and_then(Trial::newest)
             {
-                match self.state_of(*donor, begins.state)? {
-                    Ok(state) => drop(states.insert(begins.state, state)),
-                    Err(what) => return Ok(Retraced::Different(what)),
+                match self.retrace(*donor, Some(begins.state))? {
+                    Retraced::Found(state) => drop(states.insert(begins.state, state)),
+                    // Its first unit then reports the missing state.
+                    Retraced::Whole(_) => {}
+                    different => return Ok(different),
                 }
             }
             let trial = study.trial(id).filter(|_| commit_of(entry, id).is_some());

@@ -7,8 +7,10 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 pub(crate) use wallaby_core::cluster::Presence;
 use wallaby_core::cluster::{Belonging, ClusterId, Life};
+use wallaby_core::encoding::Format;
 use wallaby_core::ids::NodeId;
 use wallaby_links::gossip::{Change, Member};
+use wallaby_links::protocol::{Protocols, format_of};
 
 /// The keys of what nodes gossip about themselves.
 pub(crate) mod keys {
@@ -25,7 +27,9 @@ pub(crate) mod keys {
     pub(crate) const PID: &str = "pid";
     pub(crate) const SLOTS: &str = "slots";
     pub(crate) const VERSION: &str = "version";
+    /// The oldest and the newest protocol version that the node speaks.
     pub(crate) const PROTOCOL: &str = "protocol";
+    pub(crate) const PROTOCOL_NEWEST: &str = "protocol_newest";
     pub(crate) const NUMERICS: &str = "numerics";
     pub(crate) const MEMORY: &str = "memory";
     pub(crate) const PROGRAMS: &str = "programs";
@@ -95,6 +99,18 @@ impl Listing {
     pub(crate) fn life(&self) -> Life {
         Life::new(&self.member.name, self.member.boot)
     }
+}
+
+/// The protocol versions that a node announces, once gossip has delivered them.
+pub(crate) fn protocols_of(member: &Member) -> Option<Protocols> {
+    let value = |key| member.values.get(key).map(String::as_str);
+    Protocols::parse(value(keys::PROTOCOL), value(keys::PROTOCOL_NEWEST))
+}
+
+/// The protocol version to use with a node: the oldest until its announcement arrives.
+fn agreed_with(listing: Option<&Listing>) -> u32 {
+    let (own, theirs) = (Protocols::own(), listing.and_then(|it| protocols_of(&it.member)));
+    theirs.and_then(|theirs| own.agree(theirs)).unwrap_or(own.oldest)
 }
 
 /// The directory; clones are the same one.
@@ -195,6 +211,24 @@ impl Directory {
         let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
         let known = listings.values().filter(|it| !it.is_forgotten() && self.is_ours(it));
         known.cloned().collect()
+    }
+
+    /// The newest protocol version that all known nodes speak, including those that may return.
+    pub(crate) fn common_protocol(&self) -> u32 {
+        let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
+        let known = listings.values().filter(|it| !it.is_forgotten() && self.is_ours(it));
+        known.map(|listing| agreed_with(Some(listing))).fold(Protocols::own().newest, u32::min)
+    }
+
+    /// The format of new journal records: any node may come to replicate them.
+    pub(crate) fn record_format(&self) -> Format {
+        format_of(self.common_protocol())
+    }
+
+    /// The format of messages to a node.
+    pub(crate) fn message_format(&self, to: &Life) -> Format {
+        let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
+        format_of(agreed_with(listings.get(&*to.name).filter(|it| it.member.boot == to.boot)))
     }
 
     /// The node of this name.

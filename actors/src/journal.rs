@@ -14,6 +14,7 @@ mod audit;
 mod copying;
 mod elections;
 mod error;
+pub mod format1;
 pub(crate) mod fuzzing;
 mod header;
 mod leadership;
@@ -44,7 +45,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use store::{Store, blocking};
-use tables::View;
+use tables::{VERSION, View};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use wallaby_core::ids::{NodeId, Seq, Term};
@@ -370,9 +371,13 @@ fn open_store(path: &Path, node: NodeId) -> Result<(Store, Recovery), JournalErr
         Some(owner) if owner != node => {
             Err(JournalError::Foreign { path: path.to_owned(), owner, expected: node })
         }
-        Some(_) => Ok((store, recovery)),
-        None => {
-            store.write(Durability::Immediate, |change| change.set_field(OWNER, &node))?;
+        Some(_) if store.read(|view| view.check_format())? == VERSION => Ok((store, recovery)),
+        _ => {
+            // Before any new record, so that an older build reports the file as newer.
+            store.write(Durability::Immediate, |change| {
+                change.create_tables(VERSION)?;
+                change.set_field(OWNER, &node)
+            })?;
             Ok((store, recovery))
         }
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use wallaby_core::cluster::ClusterRecord;
+use wallaby_core::encoding::encode;
 use wallaby_core::ids::{Digest, Term};
 
 /// How long the other voters may take to confirm a lead.
@@ -127,7 +128,8 @@ impl Leading {
         let known = known.filter(|known| known.name == self.name).map(|known| known.since);
         let (name, at) = (self.name.clone(), known.unwrap_or_else(|| Clock::start().now()));
         let named = ClusterRecord::NodeNamed { node, name, at };
-        let last = self.journal.append_in(term, vec![named.encode()]).await?;
+        let named = encode(&named, self.directory.record_format());
+        let last = self.journal.append_in(term, vec![named]).await?;
         Ok((term, last.0 + 1))
     }
 }

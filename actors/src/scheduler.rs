@@ -101,7 +101,7 @@ impl Actor for Scheduler {
         });
         let elected = Happening::LeaderElected { node, name, term };
         leader.handle(now, ClusterEvent::Happened(elected, None));
-        let appender = Appender::start(journal, term, myself.clone());
+        let appender = Appender::start(journal, directory.clone(), term, myself.clone());
         let mut state = SchedulerState {
             leader,
             clock,
@@ -176,7 +176,7 @@ impl SchedulerState {
 
     fn obey(&mut self) {
         let violation = self.leader.coordinator().violation();
-        debug_assert!(violation.is_none(), "{violation:?}");
+        assert!(violation.is_none(), "{violation:?}");
         while let Some(command) = self.leader.poll() {
             match command {
                 LeaderCommand::Append { ticket, records } => {

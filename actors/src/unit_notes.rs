@@ -11,6 +11,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use wallaby_core::cluster::StudyId;
+use wallaby_core::encoding::{Format, decode, encode};
 use wallaby_core::engine::Try;
 
 /// A folder with a file for each slot that runs a unit.
@@ -30,7 +31,7 @@ impl UnitNotes {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();
             let note: Option<(StudyId, Try)> =
-                fs::read(&path).ok().and_then(|bytes| postcard::from_bytes(&bytes).ok());
+                fs::read(&path).ok().and_then(|bytes| decode(&bytes).ok());
             found.extend(note);
             fs::remove_file(&path)?;
         }
@@ -40,7 +41,7 @@ impl UnitNotes {
 
     /// Notes that a unit begins. Without a note it runs all the same.
     pub(crate) fn add(&self, study: StudyId, attempt: &Try) {
-        let bytes = postcard::to_stdvec(&(study, attempt)).expect("numbers can be written");
+        let bytes = encode(&(study, *attempt), Format::NEWEST);
         if let Err(error) = private::write(&self.path(attempt), &bytes) {
             tracing::warn!(%error, unit = %attempt.unit, "a unit runs without a note");
         }

@@ -3,6 +3,7 @@
 
 use crate::blobs::{BlobError, BlobStore};
 use crate::fault::Faults;
+use crate::journal::format1;
 use crate::logs;
 use crate::memory::{Memory, NoRoom, Room, Rows};
 use std::sync::Arc;
@@ -219,11 +220,15 @@ impl Workbench {
             BlobError::Missing { .. } => Unopened::Damaged(error.to_string()),
             error => Unopened::Store(error),
         })?;
-        open_partition(file, digest.0, hold).map_err(|error| match error {
-            OpenError::Unreadable(source) => {
-                Unopened::Store(BlobError::Storage { path: digest.to_string().into(), source })
+        open_partition(file, digest.0, hold).or_else(|error| {
+            match (format1::partition(&self.blobs, &digest), error) {
+                (Some(rows), _) => Ok(Box::new(rows) as Box<dyn PartitionRows>),
+                (None, OpenError::Unreadable(source)) => {
+                    let path = digest.to_string().into();
+                    Err(Unopened::Store(BlobError::Storage { path, source }))
+                }
+                (None, error) => Err(Unopened::Damaged(format!("blob {digest}: {error}"))),
             }
-            error => Unopened::Damaged(format!("blob {digest}: {error}")),
         })
     }
 }

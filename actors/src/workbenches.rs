@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::Digest;
+use wallaby_core::record::FORMAT;
 use wallaby_core::record::{Creation, Entry, Record};
 use wallaby_links::peers::Peers;
 
@@ -116,7 +117,8 @@ impl Workbenches {
         let mut asking = JoinSet::new();
         for (address, peers) in self.directory.present().into_iter().zip(self.peers.iter().cycle())
         {
-            let (peers, path) = (peers.clone(), format!("/v1/creations/{}", study.0));
+            let (peers, path) =
+                (peers.clone(), format!("/v1/creations/{}?format={FORMAT}", study.0));
             asking.spawn(async move {
                 let asked = peers.request(&address, Method::GET, &path, Bytes::new(), ANSWER);
                 let answer = asked.await.map_err(|error| error.to_string())?;

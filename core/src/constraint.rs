@@ -5,6 +5,7 @@
 mod reader;
 
 use crate::value::{Config, Value};
+use minicbor::{Decoder, Encoder, decode, encode};
 use reader::Reader;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -218,6 +219,22 @@ impl Summary {
 impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
+    }
+}
+
+impl<C> minicbor::Encode<C> for Constraint {
+    fn encode<W: encode::Write>(
+        &self,
+        encoder: &mut Encoder<W>,
+        _: &mut C,
+    ) -> Result<(), encode::Error<W::Error>> {
+        encoder.str(&self.text)?.ok()
+    }
+}
+
+impl<C> minicbor::Decode<'_, C> for Constraint {
+    fn decode(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Self, decode::Error> {
+        Self::try_from(decoder.str()?.to_owned()).map_err(decode::Error::message)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The small newtypes that name things: trials, epochs, partitions, nodes, slots, blobs.
 //! Nothing here decides; an id is never computed from another kind of id.
 
+use minicbor::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
@@ -11,8 +12,9 @@ macro_rules! number {
         $(#[$doc])*
         #[derive(
             Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
-            JsonSchema,
+            JsonSchema, Encode, Decode,
         )]
+        #[cbor(transparent)]
         #[serde(transparent)]
         #[schemars(inline)]
         pub struct $name(pub $repr);
@@ -59,12 +61,26 @@ number!(
 
 /// One compute device of a node; a slot runs at most one unit at a time.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    Encode,
+    Decode,
 )]
 pub struct SlotId {
     /// The node that owns the device.
+    #[n(0)]
     pub node: NodeId,
     /// The slot's number on that node, from 0.
+    #[n(1)]
     pub index: u32,
 }
 
@@ -76,11 +92,15 @@ impl fmt::Display for SlotId {
 
 /// Fencing number of one try of a unit. A completion is accepted only with the fence of the
 /// assignment that is current; everything late, repeated or from another leader's time is refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode,
+)]
 pub struct Fence {
     /// Under which leader the unit was assigned.
+    #[n(0)]
     pub term: Term,
     /// Counts all assignments of that leader, from 1.
+    #[n(1)]
     pub attempt: u64,
 }
 
@@ -91,8 +111,9 @@ impl fmt::Display for Fence {
 }
 
 /// BLAKE3 digest of a blob: the name under which partitions and checkpoints are stored.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Digest(pub [u8; 32]);
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, Encode, Decode)]
+#[cbor(transparent)]
+pub struct Digest(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
 
 /// By their bytes. The first eight nearly always decide: a leader does little else as often as to
 /// look digests up, and to compare all 32 costs a call each time.
@@ -136,9 +157,22 @@ impl fmt::Debug for Digest {
 /// A moment in milliseconds on the caller's clock (milliseconds since the Unix epoch in the
 /// product, virtual time in simulations). Core never reads a clock.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Default,
+    Serialize,
+    Deserialize,
+    Encode,
+    Decode,
 )]
 #[serde(transparent)]
+#[cbor(transparent)]
 pub struct Moment(pub u64);
 
 impl Moment {

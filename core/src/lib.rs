@@ -7,6 +7,7 @@
 pub mod cluster;
 pub mod constraint;
 mod deadlines;
+pub mod encoding;
 pub mod engine;
 pub mod hop;
 pub mod ids;

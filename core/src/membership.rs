@@ -3,6 +3,7 @@
 
 use crate::ids::{NodeId, PartitionId, SlotId};
 use crate::unit::Step;
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,13 +21,16 @@ pub enum Standing {
 }
 
 /// What a node brings along when it joins.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
 pub struct Offer {
     /// Number of slots.
+    #[n(0)]
     pub slots: u32,
     /// The partitions it holds, each with its rank among the holders: 0 is the first.
+    #[n(1)]
     pub partitions: BTreeMap<PartitionId, u32>,
     /// Whether it holds the validation rows.
+    #[n(2)]
     pub validation: bool,
 }
 

@@ -1,6 +1,7 @@
 //! The settings that a study fixes: a set for each family of models that it compares.
 
 use crate::value::{Config, Value};
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 /// The setting that names the family of a trial's model. It is fixed or searched like any other.
@@ -8,7 +9,8 @@ pub const FAMILY: &str = "family";
 
 /// The fixed settings of each family, complete with its defaults. A study without any searches
 /// settings that mean something to somebody else.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, Encode, Decode)]
+#[cbor(transparent)]
 pub struct Models(pub Vec<Config>);
 
 impl Models {

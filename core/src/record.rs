@@ -1,135 +1,187 @@
 //! The records of a study: what can happen to it, and how that becomes bytes and back. They say what
 //! was decided and what was done; replaying them recomputes no decision.
 
+use crate::encoding::{self, Format};
 use crate::ids::{Digest, Epoch, Fence, Moment, SlotId, Term, TrialId};
 use crate::spec::{Budget, Spec};
 use crate::trouble::Others;
 use crate::unit::{Failure, Output, Unit};
 use crate::value::Config;
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use thiserror::Error;
 
 /// The version of the record format that this build writes and reads.
-pub const FORMAT: u16 = 2;
+pub const FORMAT: u16 = Format::NEWEST as u16;
 
 /// A record and the moment at which it was decided.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Entry {
     /// When, on the leader's clock.
+    #[n(0)]
     pub at: Moment,
     /// What.
+    #[n(1)]
     pub record: Record,
 }
 
 /// Everything that can happen to a study, in the past tense.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Record {
     /// The first record of every journal.
-    StudyCreated(Box<Creation>),
+    #[n(0)]
+    StudyCreated(#[n(0)] Box<Creation>),
     /// A leader took over: after a start, a restart or an election.
+    #[n(1)]
     TermBegan {
         /// Its term, higher than all before.
+        #[n(0)]
         term: Term,
         /// The class of its arithmetic: nodes of one class produce the same bits.
+        #[n(1)]
         numerics: Digest,
     },
     /// The sampler proposed a configuration.
+    #[n(2)]
     TrialProposed {
         /// The new trial, numbered without gaps.
+        #[n(0)]
         trial: TrialId,
         /// Complete: defaults, fixed settings and the sampled point.
+        #[n(1)]
         config: Config,
         /// The trial that it goes on from, and the epoch at whose end that one was; `None` if it
         /// begins with untrained weights.
+        #[n(2)]
         from: Option<(TrialId, Epoch)>,
     },
     /// Somebody wants this configuration to be tried next.
+    #[n(3)]
     ConfigEnqueued {
         /// As far as they said.
+        #[n(0)]
         config: Config,
     },
     /// The study may go on for longer, or not for as long.
+    #[n(4)]
     BudgetChanged {
         /// The new budget as a whole.
+        #[n(0)]
         budget: Budget,
     },
     /// A unit finished and its result counts.
-    UnitCommitted(Commit),
+    #[n(5)]
+    UnitCommitted(#[n(0)] Commit),
     /// The policy saw the metrics of an epoch.
+    #[n(6)]
     EpochDecided {
         /// The trial at its epoch boundary.
+        #[n(0)]
         trial: TrialId,
         /// The epoch just validated.
+        #[n(1)]
         epoch: Epoch,
         /// What becomes of the trial.
+        #[n(2)]
         decision: Decision,
     },
     /// A try of a unit failed.
+    #[n(7)]
     UnitFailed {
         /// Which unit.
+        #[n(0)]
         unit: Unit,
         /// Which try.
+        #[n(1)]
         fence: Fence,
         /// Where.
+        #[n(2)]
         slot: SlotId,
         /// Why.
+        #[n(3)]
         failure: Failure,
         /// If the unit was lost: what became of others meanwhile.
+        #[n(4)]
         others: Others,
     },
     /// A trial's newer checkpoints are gone; it goes on from an older one.
+    #[n(8)]
     TrialRolledBack {
         /// The trial.
+        #[n(0)]
         trial: TrialId,
         /// The epoch it goes on in.
+        #[n(1)]
         epoch: Epoch,
         /// How many partitions of that epoch stay visited.
+        #[n(2)]
         visited: u32,
     },
     /// A trial will not run again.
+    #[n(9)]
     TrialEnded {
         /// The trial.
+        #[n(0)]
         trial: TrialId,
         /// How it ended.
+        #[n(1)]
         end: End,
     },
     /// No unit starts until the study is resumed.
+    #[n(10)]
     StudyPaused {
         /// Why, in words.
+        #[n(0)]
         cause: Pause,
     },
     /// The study goes on.
+    #[n(11)]
     StudyResumed,
     /// The study is over.
+    #[n(12)]
     StudyEnded {
         /// Why.
+        #[n(0)]
         cause: Conclusion,
     },
 }
 
 /// What a study is made of.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Creation {
     /// What is searched and how.
+    #[n(0)]
     pub spec: Spec,
     /// The partitions and the validation rows.
+    #[n(1)]
     pub manifest: Manifest,
     /// The whole study file in canonical form, opaque to core.
+    #[n(2)]
     pub document: String,
     /// Digest of everything that determines the result.
+    #[n(3)]
     pub fingerprint: Digest,
+    /// The dotted keys that the user set; the rest of `document` are defaults. `None` before format 3.
+    #[n(4)]
+    #[serde(skip)]
+    pub stated: Option<BTreeSet<String>>,
 }
 
 /// The blobs of a data set.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Manifest {
     /// The partitions in order.
+    #[n(0)]
     pub partitions: Vec<Blob>,
     /// The validation rows.
+    #[n(1)]
     pub validation: Blob,
     /// The rows that the best model is tested on once the study is over, if there are any.
+    #[n(2)]
     pub test: Option<Blob>,
     /// What the data asks of a model, opaque to core.
+    #[n(3)]
     pub problem: String,
 }
 
@@ -146,80 +198,104 @@ impl Manifest {
 }
 
 /// A blob of rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Blob {
     /// Its name.
+    #[n(0)]
     pub digest: Digest,
     /// Its number of rows.
+    #[n(1)]
     pub rows: u64,
     /// Its size.
+    #[n(2)]
     pub bytes: u64,
 }
 
 /// The result of a unit that counts.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Commit {
     /// Which unit.
+    #[n(0)]
     pub unit: Unit,
     /// Which try.
+    #[n(1)]
     pub fence: Fence,
     /// Where it ran.
+    #[n(2)]
     pub slot: SlotId,
     /// When it was started, on the leader's clock.
+    #[n(3)]
     pub started: Moment,
     /// What it produced.
+    #[n(4)]
     pub output: Output,
 }
 
 /// What a policy says at an epoch boundary.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Decision {
     /// Train on.
+    #[n(0)]
     Continue,
     /// Stop the trial here.
+    #[n(1)]
     Stop,
 }
 
 /// How a trial ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum End {
     /// It ran all its epochs.
+    #[n(0)]
     Completed,
     /// The policy stopped it.
+    #[n(1)]
     Stopped,
     /// The study's budget ran out first.
+    #[n(2)]
     OutOfBudget,
     /// It cannot go on.
-    Failed(Failure),
+    #[n(3)]
+    Failed(#[n(0)] Failure),
     /// The study was cancelled.
+    #[n(4)]
     Cancelled,
 }
 
 /// Why a study stands still.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Pause {
     /// Somebody asked for it.
+    #[n(0)]
     Requested,
     /// No living node can store checkpoints.
-    StorageFull(String),
+    #[n(1)]
+    StorageFull(#[n(0)] String),
     /// A partition has no holder left.
-    DataLost(String),
+    #[n(2)]
+    DataLost(#[n(0)] String),
     /// No living node can use its storage.
-    StorageBroken(String),
+    #[n(3)]
+    StorageBroken(#[n(0)] String),
 }
 
 /// Why a study is over.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Conclusion {
     /// All trials of the budget (or of the grid) have ended.
+    #[n(0)]
     TrialsSpent,
     /// The wall-clock budget is spent.
+    #[n(1)]
     WallClockSpent,
     /// The budget of computing time is spent.
+    #[n(2)]
     ComputeSpent,
     /// A trial is as good as was wanted.
+    #[n(3)]
     TargetReached,
     /// Somebody cancelled it.
+    #[n(4)]
     Cancelled,
 }
 
@@ -227,7 +303,9 @@ pub enum Conclusion {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecodeError {
     /// Written by a newer Wallaby.
-    #[error("record format {found} is newer than {FORMAT}, the newest this version reads")]
+    #[error(
+        "record format {found} is newer than {FORMAT}, the newest this version reads: upgrade wallaby"
+    )]
     Newer {
         /// The version found.
         found: u16,
@@ -238,10 +316,9 @@ pub enum DecodeError {
 }
 
 impl Entry {
-    /// The bytes to store: the format version, then the entry in postcard.
+    /// The bytes to store: see [`crate::encoding`].
     pub fn encode(&self) -> Vec<u8> {
-        let version = FORMAT.to_le_bytes().to_vec();
-        postcard::to_extend(self, version).expect("records hold nothing that postcard cannot write")
+        encoding::encode(self, Format::NEWEST)
     }
 
     /// Reads what [`Entry::encode`] wrote.
@@ -249,19 +326,7 @@ impl Entry {
     /// # Errors
     /// A newer format, or bytes that are no record. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let malformed = |what: &str| DecodeError::Malformed(what.to_owned());
-        let (version, body) = bytes.split_first_chunk().ok_or_else(|| malformed("too short"))?;
-        let found = u16::from_le_bytes(*version);
-        match found {
-            0 => return Err(malformed("format 0")),
-            1..=FORMAT => {}
-            _ => return Err(DecodeError::Newer { found }),
-        }
-        match postcard::take_from_bytes(body) {
-            Ok((entry, [])) => Ok(entry),
-            Ok((_, rest)) => Err(malformed(&format!("{} bytes too many", rest.len()))),
-            Err(error) => Err(malformed(&error.to_string())),
-        }
+        encoding::decode(bytes)
     }
 }
 

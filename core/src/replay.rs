@@ -92,7 +92,13 @@ fn creation(spec: Spec) -> Creation {
         test: None,
         problem: String::new(),
     };
-    Creation { spec, manifest, document: String::new(), fingerprint: Digest::of(b"replay") }
+    Creation {
+        spec,
+        manifest,
+        document: String::new(),
+        fingerprint: Digest::of(b"replay"),
+        stated: None,
+    }
 }
 
 /// The node and the engine that uses it.

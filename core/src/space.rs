@@ -8,26 +8,32 @@ pub use domain::{CHOICES_MAX, Domain, DomainError, POINTS_MAX, Scale};
 
 use crate::constraint::Constraint;
 use crate::value::{Config, Value};
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The search space of a study. Parameters are ordered by name, never by declaration.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, Encode, Decode)]
 pub struct Space {
     /// The searched parameters.
+    #[n(0)]
     pub domains: BTreeMap<String, Domain>,
     /// When a parameter is there, if not always: all of its conditions must hold.
+    #[n(1)]
     pub conditions: BTreeMap<String, Vec<Condition>>,
     /// What every configuration satisfies.
+    #[n(2)]
     pub constraints: Vec<Constraint>,
 }
 
 /// Another parameter is there and has one of these values.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Condition {
     /// The other parameter.
+    #[n(0)]
     pub parameter: String,
     /// The values.
+    #[n(1)]
     pub values: Vec<Value>,
 }
 

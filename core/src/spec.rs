@@ -14,29 +14,39 @@ use crate::policy::Population;
 use crate::search::MAX_DIMENSIONS;
 use crate::space::Space;
 use crate::value::Config;
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The specification of a study. With the data and the seed it determines the result.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Spec {
     /// The study's name.
+    #[n(0)]
     pub name: String,
     /// The root of all its randomness.
+    #[n(1)]
     pub seed: u64,
     /// Fixed settings of the models.
+    #[n(2)]
     pub models: Models,
     /// What is searched and how.
+    #[n(3)]
     pub search: Search,
     /// What is best.
+    #[n(4)]
     pub objective: Objective,
     /// What else is to be good: the best trials are then those that no other beats in everything.
+    #[n(5)]
     pub others: Vec<Objective>,
     /// What the metrics of a usable model satisfy.
+    #[n(6)]
     pub limits: Vec<Constraint>,
     /// When to stop.
+    #[n(7)]
     pub budget: Budget,
     /// In which order a trial meets the partitions.
+    #[n(8)]
     pub order: Order,
 }
 
@@ -81,26 +91,35 @@ impl Spec {
 }
 
 /// The search: space, sampler, policy.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Search {
     /// The searched parameters.
+    #[n(0)]
     pub space: Space,
     /// Who proposes configurations.
+    #[n(1)]
     pub sampler: SamplerKind,
     /// Who stops trials early.
+    #[n(2)]
     pub policy: PolicyKind,
     /// Trials that have not improved for so many epochs end.
+    #[n(3)]
     pub patience: Option<u32>,
     /// How many trials are under way at once; `None` for twice the number of slots.
+    #[n(4)]
     pub concurrency: Option<u32>,
     /// What decisions rest on.
+    #[n(5)]
     pub inputs: Inputs,
     /// Searched parameters that shape the state of a model: who goes on from another trial's state
     /// keeps them.
+    #[n(6)]
     pub shaping: BTreeSet<String>,
     /// Configurations to try before the sampler proposes any. What they lack is drawn.
+    #[n(7)]
     pub first: Vec<Config>,
     /// Results of earlier studies.
+    #[n(8)]
     pub known: Vec<Known>,
 }
 
@@ -126,21 +145,28 @@ impl Search {
 pub const LAG: u32 = 8;
 
 /// The samplers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum SamplerKind {
     /// Every point of the grid, in order of parameter names, the last name fastest.
+    #[n(0)]
     Grid,
     /// Independent uniform draws.
+    #[n(1)]
     Random,
     /// A scrambled Sobol sequence: draws that avoid each other.
+    #[n(2)]
     Sobol,
     /// Tree-structured Parzen estimators: draws where good trials are frequent among all.
+    #[n(3)]
     Tpe,
     /// A Gaussian process: where improvement is expected most.
+    #[n(4)]
     Gp,
     /// Covariance matrix adaptation: draws from a normal distribution that moves and turns.
+    #[n(5)]
     CmaEs,
     /// A genetic algorithm that keeps what no other trial beats in all objectives.
+    #[n(6)]
     Nsga2,
 }
 
@@ -187,101 +213,131 @@ impl SamplerKind {
 }
 
 /// What decisions rest on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Inputs {
     /// On results that are named before they exist, so that timing decides nothing: a proposal rests
     /// on those of all trials that were proposed more than `lag` before it.
+    #[n(0)]
     Named {
         /// How many of the newest trials are left out.
+        #[n(0)]
         lag: u32,
     },
     /// On whatever has arrived.
+    #[n(1)]
     Arrived,
 }
 
 /// A result that is known before the study begins.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Known {
     /// The configuration, as far as it has parameters of the space.
+    #[n(0)]
     pub config: Config,
     /// One value for each objective, as the metrics give it.
+    #[n(1)]
     pub values: Vec<f64>,
 }
 
 /// The policies, with their settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum PolicyKind {
     /// Every trial runs all its epochs.
+    #[n(0)]
     None,
     /// The median rule: stop a trial whose running mean is worse than the median of the others'.
+    #[n(1)]
     Median {
         /// No decision before this epoch has been validated.
+        #[n(0)]
         grace_epochs: u32,
         /// No decision before this many other trials have reached the epoch.
+        #[n(1)]
         min_trials: u32,
     },
     /// Successive halving of cohorts: consecutive trials are compared with each other, and with
     /// nobody else.
+    #[n(2)]
     Halving {
         /// The first rung, in epochs.
+        #[n(0)]
         min_epochs: u32,
         /// One in `eta` trials passes a rung; rungs are at `min_epochs · eta^k`.
+        #[n(1)]
         eta: u32,
         /// So many trials are compared with each other.
+        #[n(2)]
         cohort: u32,
     },
     /// Halving of cohorts that begin to compare at different epochs, in turn.
+    #[n(3)]
     Hyperband {
         /// The first rung of the cohorts that compare earliest, in epochs.
+        #[n(0)]
         min_epochs: u32,
         /// One in `eta` trials passes a rung.
+        #[n(1)]
         eta: u32,
         /// The epochs of a whole trial when the study was made.
+        #[n(2)]
         epochs: u32,
     },
     /// Asynchronous successive halving, stopping form: rests on what has arrived.
+    #[n(4)]
     Asha {
         /// The first rung, in epochs.
+        #[n(0)]
         min_epochs: u32,
         /// One in `eta` trials passes a rung; rungs are at `min_epochs · eta^k`.
+        #[n(1)]
         eta: u32,
     },
     /// Population based training: every few epochs the worst trials end, and new ones go on from the
     /// states of the best with changed settings.
+    #[n(5)]
     Population {
         /// How many trials train at a time.
+        #[n(0)]
         size: u32,
         /// Epochs between two comparisons.
+        #[n(1)]
         interval: u32,
         /// How new settings are found.
+        #[n(2)]
         explore: Explore,
     },
 }
 
 /// How a trial that goes on from another one's state finds its settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Explore {
     /// By chance: somewhat more, somewhat less, or drawn anew.
+    #[n(0)]
     Perturb,
     /// Where a Gaussian process of all progress so far expects the most.
+    #[n(1)]
     Bandit,
 }
 
 /// What is optimised: a metric of the validation, at the best epoch of a trial.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Objective {
     /// The name of the metric, for example `accuracy`.
+    #[n(0)]
     pub metric: String,
     /// Which way is better.
+    #[n(1)]
     pub direction: Direction,
 }
 
 /// Which way is better.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Direction {
     /// Larger is better.
+    #[n(0)]
     Maximize,
     /// Smaller is better.
+    #[n(1)]
     Minimize,
 }
 
@@ -320,19 +376,25 @@ impl Direction {
 }
 
 /// When the study ends.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Budget {
     /// At most so many trials; `None` for the whole grid.
+    #[n(0)]
     pub trials: Option<u32>,
     /// Epochs of a trial that is not stopped.
+    #[n(1)]
     pub epochs: u32,
     /// No new unit starts after so many seconds of running time; interruptions do not count.
+    #[n(2)]
     pub wall_clock_seconds: Option<u64>,
     /// No new unit starts after all units together have taken so many seconds.
+    #[n(3)]
     pub compute_seconds: Option<u64>,
     /// The study ends when a trial reaches this value of the objective.
+    #[n(4)]
     pub target: Option<f64>,
     /// A unit that makes no progress for so long counts as hung; one whose duration is known, sooner.
+    #[n(5)]
     pub stall_seconds: u32,
 }
 
@@ -354,10 +416,12 @@ impl Budget {
 pub const STALL_SECONDS: u32 = 600;
 
 /// In which order a trial meets the partitions of an epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Order {
     /// A fixed cycle that starts at `trial mod partitions`: results do not depend on timing.
+    #[n(0)]
     Rotation,
     /// Any partition not yet visited; the journal records the order.
+    #[n(1)]
     Free,
 }

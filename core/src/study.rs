@@ -39,6 +39,9 @@ pub struct Loss {
     pub suspect: bool,
 }
 
+/// The numerics class of all units of format 1, whose kernels no later build has.
+pub const FORMAT_1_CLASS: Digest = Digest([0xf1; 32]);
+
 /// So many losses are remembered.
 const LOSSES_MAX: usize = 32;
 
@@ -55,6 +58,8 @@ pub struct Study {
     pub term: Term,
     /// The numerics class of each term that differs from the one before.
     pub numerics: Vec<Digest>,
+    /// For each of `numerics`, how many units were committed before it.
+    pub numerics_since: Vec<u64>,
     /// How many units were committed, those rolled back included.
     pub commits: u64,
     /// Running time so far: interruptions and pauses do not count.
@@ -124,6 +129,7 @@ impl Study {
             phase: Phase::Running,
             term: Term(0),
             numerics: Vec::new(),
+            numerics_since: Vec::new(),
             commits: 0,
             active_millis: 0,
             compute_millis: 0,
@@ -155,6 +161,11 @@ impl Study {
     pub fn trials_max(&self) -> u64 {
         let wanted = u64::from(self.wanted) + self.enqueued.len() as u64;
         self.creation.spec.trials_max_besides(wanted)
+    }
+
+    /// Whether it was migrated from format 1.
+    pub fn began_in_format_1(&self) -> bool {
+        self.numerics.first() == Some(&FORMAT_1_CLASS)
     }
 
     /// The number of partitions.
@@ -337,12 +348,15 @@ impl Study {
         self.term = term;
         if self.numerics.last() != Some(&numerics) {
             self.numerics.push(numerics);
+            self.numerics_since.push(self.commits);
         }
         Ok(())
     }
 
     fn commit(&mut self, commit: &Commit) -> Result<(), Contradiction> {
         let partitions = self.partitions();
+        // Format 1 gave ties to the earlier epoch and trial, and kept only that checkpoint.
+        let loss_breaks_ties = !self.began_in_format_1();
         let id = commit.unit.trial;
         let trial = self.trials.get_mut(id.0 as usize).ok_or(Contradiction::UnknownTrial(id))?;
         if let Some(why) = trial.objection(&commit.unit, partitions) {
@@ -353,7 +367,7 @@ impl Study {
         }
         let spec = &self.creation.spec;
         let objective = &spec.objective;
-        trial.commit(commit, spec);
+        trial.commit(commit, spec, loss_breaks_ties);
         let pins = || Population::of(spec).is_some_and(|it| it.pins(commit.unit.epoch));
         if commit.unit.step == Step::Validate && pins() {
             trial.pin();

@@ -21,7 +21,13 @@ pub(crate) fn creation(trials: u32, epochs: u32, partitions: u32) -> Creation {
         test: None,
         problem: String::new(),
     };
-    Creation { spec, manifest, document: String::new(), fingerprint: Digest::of(b"test") }
+    Creation {
+        spec,
+        manifest,
+        document: String::new(),
+        fingerprint: Digest::of(b"test"),
+        stated: None,
+    }
 }
 
 /// The state of a trial after so many partitions of an epoch.

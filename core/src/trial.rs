@@ -203,11 +203,11 @@ impl Trial {
     }
 
     /// Takes in a result that [`Trial::objection`] has no objection to.
-    pub(crate) fn commit(&mut self, commit: &Commit, spec: &Spec) {
+    pub(crate) fn commit(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
         self.troubles.remove(&commit.unit);
         match commit.unit.step {
             Step::Train(partition) => self.commit_training(partition, commit),
-            Step::Validate => self.commit_validation(commit, spec),
+            Step::Validate => self.commit_validation(commit, spec, loss_breaks_ties),
         }
     }
 
@@ -226,7 +226,7 @@ impl Trial {
         self.prune();
     }
 
-    fn commit_validation(&mut self, commit: &Commit, spec: &Spec) {
+    fn commit_validation(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
         let mut metrics = commit.output.metrics.clone();
         if let Some(loss) = self.training_loss() {
             metrics.insert("train_loss".to_owned(), loss);
@@ -235,7 +235,8 @@ impl Trial {
         let is_usable =
             spec.limits.iter().all(|it| it.holds(&|name| metrics.get(name).map(|it| (*it).into())));
         let value = metrics.get(metric.as_str()).copied().filter(|_| is_usable);
-        let loss = metrics.get("loss").copied().unwrap_or(f64::INFINITY);
+        let loss =
+            metrics.get("loss").copied().filter(|_| loss_breaks_ties).unwrap_or(f64::INFINITY);
         let state = commit.output.state;
         let standing = self.standing(&metrics, is_usable, &spec.objective);
         self.results.push(EpochResult { epoch: self.epoch, metrics, state, standing });

@@ -5,6 +5,7 @@
 //! they live on, few.
 
 use crate::unit::Failure;
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 /// A trial ends when so many losses of a unit in a row would be bad luck only once in so many cases:
@@ -12,11 +13,13 @@ use serde::{Deserialize, Serialize};
 const CASES: f64 = 65_536.0;
 
 /// What became of the other nodes around the time at which a unit was lost.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
 pub struct Others {
     /// Nodes that were there all the time.
+    #[n(0)]
     pub stayed: u32,
     /// Nodes that were lost, for no reason that this trial could have given.
+    #[n(1)]
     pub lost: u32,
 }
 

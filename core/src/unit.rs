@@ -2,6 +2,7 @@
 //! Names a unit, what comes out of it, and how it can fail.
 
 use crate::ids::{Digest, Epoch, PartitionId, TrialId};
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,11 +11,15 @@ use std::fmt;
 pub type Metrics = BTreeMap<String, f64>;
 
 /// What a unit does with the trial's state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode,
+)]
 pub enum Step {
     /// One sequential training pass over a partition.
-    Train(PartitionId),
+    #[n(0)]
+    Train(#[n(0)] PartitionId),
     /// Measures the state on the validation rows; the state does not change.
+    #[n(1)]
     Validate,
 }
 
@@ -28,13 +33,18 @@ impl fmt::Display for Step {
 }
 
 /// The identity of a unit. Each is committed exactly once in the history of a study.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode,
+)]
 pub struct Unit {
     /// The trial whose state is restored.
+    #[n(0)]
     pub trial: TrialId,
     /// The epoch it belongs to, from 1.
+    #[n(1)]
     pub epoch: Epoch,
     /// Training on a partition, or validation.
+    #[n(2)]
     pub step: Step,
 }
 
@@ -45,49 +55,66 @@ impl fmt::Display for Unit {
 }
 
 /// What a finished unit produced.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Output {
     /// The trial's state afterwards; for a validation the state that was measured.
+    #[n(0)]
     pub state: Digest,
     /// Size of that state.
+    #[n(1)]
     pub bytes: u64,
     /// Training: `loss` (mean over the rows) and `rows`. Validation: the problem's metrics.
+    #[cbor(n(2), encode_with = "crate::encoding::compact_metrics")]
     pub metrics: Metrics,
     /// How long the unit ran.
+    #[n(3)]
     pub millis: u64,
 }
 
 /// Why a unit did not finish.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Failure {
     /// The loss or the weights are no longer finite. The same again would give the same.
-    Diverged(String),
+    #[n(0)]
+    Diverged(#[n(0)] String),
     /// The model refuses its configuration or its data, or the user's program has failed by itself. The same
     /// again would give the same.
-    Refused(String),
+    #[n(1)]
+    Refused(#[n(0)] String),
     /// The model's code panicked.
-    Panicked(String),
+    #[n(2)]
+    Panicked(#[n(0)] String),
     /// The user's program was ended from outside.
-    Program(String),
+    #[n(3)]
+    Program(#[n(0)] String),
     /// The trainer died with the unit.
+    #[n(4)]
     TrainerLost,
     /// The node has no room for the checkpoint.
-    StorageFull(String),
+    #[n(5)]
+    StorageFull(#[n(0)] String),
     /// The trial's state is damaged or missing on the node.
+    #[n(6)]
     StateUnusable {
         /// Which checkpoint.
+        #[n(0)]
         state: Digest,
         /// What was found.
+        #[n(1)]
         detail: String,
     },
     /// The node cannot read or write its storage, for another reason than want of space.
-    StorageBroken(String),
+    #[n(7)]
+    StorageBroken(#[n(0)] String),
     /// The node's copy of the partition (or of the validation rows) is damaged or missing.
-    DataUnusable(String),
+    #[n(8)]
+    DataUnusable(#[n(0)] String),
     /// It was told to end before it was done: no fault of its own.
+    #[n(9)]
     Stopped,
     /// It made no progress for too long.
-    Hung(String),
+    #[n(10)]
+    Hung(#[n(0)] String),
 }
 
 impl fmt::Display for Failure {

@@ -3,23 +3,29 @@
 
 mod reading;
 
+use minicbor::Encode;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// One value of a hyper-parameter.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Encode)]
 pub enum Value {
     /// `true` or `false`.
-    Bool(bool),
+    #[n(0)]
+    Bool(#[n(0)] bool),
     /// A whole number.
-    Int(i64),
+    #[n(1)]
+    Int(#[n(0)] i64),
     /// A finite real number.
-    Float(f64),
+    #[n(2)]
+    Float(#[n(0)] f64),
     /// A word, for example the name of an activation.
-    Text(String),
+    #[n(3)]
+    Text(#[n(0)] String),
     /// A list, for example the widths of hidden layers.
-    List(Vec<Value>),
+    #[n(4)]
+    List(#[n(0)] Vec<Value>),
 }
 
 /// A point of the search space merged with the study's fixed model settings.

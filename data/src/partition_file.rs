@@ -199,7 +199,7 @@ impl Partition {
     /// The bytes of this partition; the same partition always gives the same. An image is written
     /// as one row of pixels unless `image` tells its size.
     pub fn to_bytes(&self, image: Option<ImageSize>) -> Vec<u8> {
-        debug_assert!(self.is_whole());
+        assert!(self.is_whole());
         let flat = ImageSize { height: 1, width: self.width.pixels as u32, channels: 1 };
         let layout = Layout {
             rows: self.rows(),

@@ -55,11 +55,26 @@ impl Source {
         problem: &Problem,
         keep: &[ColumnRef],
     ) -> Result<Unlabelled, DataError> {
+        self.read_unlabelled_with(None, transform, problem, keep)
+    }
+
+    /// As [`Source::read_unlabelled`]; a `decimal` mark that is given is not inferred from the rows.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn read_unlabelled_with(
+        &self,
+        decimal: Option<char>,
+        transform: &Transform,
+        problem: &Problem,
+        keep: &[ColumnRef],
+    ) -> Result<Unlabelled, DataError> {
         let files = self.find_like(transform, problem)?;
         let mut transform = Cow::Borrowed(transform);
         let mut rows = files.open(true)?;
         let heads = rows.heads().to_vec();
-        if let Some(decimal) = marks::notice(&files)? {
+        let decimal = if decimal.is_some() { decimal } else { marks::notice(&files)? };
+        if let Some(decimal) = decimal {
             transform.to_mut().notation.decimal = decimal;
         }
         let mut encoder = encoder(&transform, &heads, &files)?;

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use wallaby_core::engine::{Command, Engine, Event};
 use wallaby_core::ids::{Digest, Moment, NodeId, PartitionId, Seq, Term};
-use wallaby_core::record::Creation;
 use wallaby_core::membership::Offer;
+use wallaby_core::record::Creation;
 use wallaby_core::study::Study;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let Ok(creation) = postcard::from_bytes::<Creation>(bytes) else { return };
+    let Ok(creation) = wallaby_core::encoding::decode::<Creation>(bytes) else { return };
     if creation.check().is_err() {
         return;
     }

@@ -6,6 +6,7 @@
 use std::fs;
 use std::path::Path;
 use wallaby_core::cluster::{ClusterRecord, StudyId};
+use wallaby_core::encoding::{Format, encode};
 use wallaby_core::ids::{Digest, Moment, NodeId};
 use wallaby_core::record::{Blob, Creation, Entry, Manifest, Record};
 use wallaby_core::space::{Domain, Scale, Space};
@@ -21,7 +22,8 @@ fn write() {
         [SamplerKind::Random, SamplerKind::Grid, SamplerKind::Sobol].into_iter().enumerate()
     {
         let creation = creation(sampler);
-        seeds.push(("creation", postcard::to_stdvec(&creation).expect("it can be written")));
+        seeds
+            .extend([Format::V2, Format::V3].map(|format| ("creation", encode(&creation, format))));
         let record = Record::StudyCreated(Box::new(creation));
         let entry = Entry { at: Moment(3), record };
         seeds.push(("records", entry.encode()));
@@ -69,7 +71,13 @@ fn creation(sampler: SamplerKind) -> Creation {
     spec.order = Order::Free;
     let (partitions, validation) = (vec![blob("0"), blob("1")], blob("validation"));
     let manifest = Manifest { partitions, validation, test: None, problem: "{}".to_owned() };
-    Creation { spec, manifest, document: "{}".to_owned(), fingerprint: Digest::of(b"study") }
+    Creation {
+        spec,
+        manifest,
+        document: "{}".to_owned(),
+        fingerprint: Digest::of(b"study"),
+        stated: None,
+    }
 }
 
 /// A head of safetensors with the one metadata key, and one tensor. Its digest is wrong.

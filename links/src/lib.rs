@@ -8,6 +8,7 @@ pub mod complaints;
 pub mod gossip;
 pub mod peers;
 pub mod port;
+pub mod protocol;
 pub mod secret;
 mod socket;
 pub mod tls;

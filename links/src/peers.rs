@@ -23,7 +23,7 @@ use tokio_rustls::client::TlsStream;
 
 pub use error::LinkError;
 
-use crate::port::{PROTOCOL, PROTOCOL_HEADER};
+use crate::protocol::{Protocols, negotiate};
 use crate::tls::Identity;
 use dial::Connector;
 use paced::{Paced, Progress};
@@ -230,7 +230,10 @@ fn request(
 ) -> Result<Request<RequestBody>, LinkError> {
     let uri = Uri::builder().scheme("http").authority(address).path_and_query(path_and_query);
     let uri = uri.build().map_err(|error| LinkError::not_an_address(address, &error))?;
-    let mut request = Request::builder().method(method).uri(uri).header(PROTOCOL_HEADER, PROTOCOL);
+    let mut request = Request::builder().method(method).uri(uri);
+    for (name, version) in Protocols::own().headers() {
+        request = request.header(name, version);
+    }
     for (name, value) in headers {
         request = request.header(*name, value);
     }
@@ -239,20 +242,16 @@ fn request(
 
 /// An answer that is one: of our protocol, and of a status from 200 to 299.
 async fn check(address: &str, answer: Response<Incoming>) -> Result<Response<Incoming>, LinkError> {
-    let protocol = answer.headers().get(PROTOCOL_HEADER).map(|value| value.as_bytes().to_vec());
-    let ours = protocol.as_deref() == Some(PROTOCOL.as_bytes());
+    let agreed = negotiate(answer.headers());
+    let ours = agreed.is_ok();
     let status = answer.status();
     if ours && status.is_success() {
         return Ok(answer);
     }
     let words = words(address, answer).await;
     if !ours || status == StatusCode::UPGRADE_REQUIRED {
-        let theirs = protocol.map_or_else(
-            || "names no protocol version".to_owned(),
-            |protocol| format!("speaks protocol {}", protocol.escape_ascii()),
-        );
-        let words =
-            if ours { words } else { format!("it {theirs}, this program protocol {PROTOCOL}") };
+        let other = |theirs| format!("it speaks {theirs}, this program {}", Protocols::own());
+        let words = agreed.err().map_or(words, other);
         return Err(LinkError::OtherProtocol { address: address.to_owned(), words });
     }
     Err(LinkError::Refused { address: address.to_owned(), status, words })

@@ -1,5 +1,6 @@
 //! The client against ports that come, go, lie and hang, over real sockets.
 
+use crate::port::{PROTOCOL, PROTOCOL_HEADER};
 use axum::Router;
 use axum::body::Body as AxumBody;
 use axum::http::HeaderMap as Headers;
@@ -204,7 +205,7 @@ async fn another_protocol_is_named() {
     let acceptor = identity.acceptor();
     let answers = tokio::spawn(async move {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-        for header in ["wallaby-protocol: 2\r\n", ""] {
+        for header in ["wallaby-protocol: 9\r\n", ""] {
             let (stream, _) = listener.accept().await.unwrap();
             let mut stream = acceptor.accept(stream).await.unwrap();
             let _ = stream.read(&mut [0; 1024]).await.unwrap();
@@ -216,7 +217,7 @@ async fn another_protocol_is_named() {
         }
     });
     let peers = Peers::new(identity);
-    for words in ["it speaks protocol 2", "it names no protocol version"] {
+    for words in ["it speaks protocol 9", "it speaks no protocol version"] {
         let error = peers.get(&address, "/").await.unwrap_err();
         assert!(matches!(error, LinkError::OtherProtocol { .. }), "{error:?}");
         assert!(error.to_string().contains(words), "{error}");

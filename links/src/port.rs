@@ -21,10 +21,10 @@ use crate::tls::{ALPN_ACTORS, ALPN_HTTP, Identity};
 use handshakes::{Handshake, Handshakes};
 use refusals::{Refusal, Refusals};
 
-/// The version of what nodes say to each other over HTTP, in every request and answer.
+/// The oldest protocol version of this build; see [`crate::protocol`].
 pub const PROTOCOL: &str = "1";
 /// The header that bears it.
-pub const PROTOCOL_HEADER: &str = "wallaby-protocol";
+pub const PROTOCOL_HEADER: &str = crate::protocol::OLDEST_HEADER;
 /// How large the body of a request may be, in bytes, unless a route says otherwise
 /// (`axum::extract::DefaultBodyLimit`).
 pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;

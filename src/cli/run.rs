@@ -94,8 +94,8 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
     let table = data_table(&understood);
     let runs = args.dir.as_deref().unwrap_or(Path::new(RUNS));
     let parent = args.run.as_deref().and_then(Path::parent).unwrap_or(runs);
-    let prepared = understood.prepare(parent)?;
-    let (folder, lock) = choose_folder(&prepared, args.run.as_deref(), runs, args.new)?;
+    let mut prepared = understood.prepare(parent)?;
+    let (folder, lock) = choose_folder(&mut prepared, args.run.as_deref(), runs, args.new)?;
     if !(args.manner.quiet || args.manner.json || folder.journal().exists()) {
         show(&(table + "\n"));
     }
@@ -199,7 +199,8 @@ async fn run_to_rest(
     page: Option<&Server>,
 ) -> Result<Study, Error> {
     let (mut study, mut mlflow) = (run.study.clone(), None);
-    if !matches!(study.phase, Phase::Ended(_)) || !orders::waiting(&run.folder).is_empty() {
+    let pending = orders::waiting(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
+    if !matches!(study.phase, Phase::Ended(_)) || !pending.is_empty() {
         let mut about = run.folder.require()?;
         if std::mem::take(&mut about.ended) {
             run.folder.set_about(&about)?;
@@ -340,7 +341,7 @@ async fn follow(
 
 /// Carries out the orders that others have left.
 async fn obey(folder: &RunFolder, studies: &Studies, study: StudyId) -> Result<(), NodeError> {
-    for order in orders::waiting(folder) {
+    for order in orders::waiting(folder).into_iter().flatten() {
         studies.tell(study, order.event.clone()).await?;
         order.remove();
     }
@@ -354,8 +355,13 @@ async fn obey_others(
     study: StudyId,
     mut over: oneshot::Receiver<()>,
 ) {
+    let mut reported = std::collections::BTreeSet::new();
     // A node that has failed says so itself.
     while obey(&folder, &studies, study).await.is_ok() {
+        let unreadable = orders::waiting(&folder).into_iter().filter_map(Result::err);
+        unreadable
+            .filter(|it| reported.insert(it.to_string()))
+            .for_each(|it| report(&it.to_string()));
         tokio::select! {
             () = tokio::time::sleep(orders::LOOK) => {}
             _ = &mut over => return,
@@ -437,16 +443,20 @@ fn progress(manner: Manner, mut all: Listeners, live: Option<Live>) -> Box<dyn P
 fn announce(run: &OpenRun, slots: u32, numerics: Digest, manner: Manner) {
     let study = &run.study;
     if study.numerics.last().is_some_and(|before| *before != numerics) {
-        report(
-            "this machine is of another numerics class than the one this run began on: the study \
-             goes on, but its bits cannot be reproduced",
-        );
+        report(&format!(
+            "the numerics class changes after unit {} (another CPU, device or release): the study \
+             resumes from its checkpoints, but will not be bit-identical to an uninterrupted run",
+            study.commits
+        ));
     }
     let mut spec = study.creation.spec.clone();
-    for order in orders::waiting(&run.folder) {
+    for order in orders::waiting(&run.folder).into_iter().flatten() {
         if let Event::BudgetWanted(budget) = order.event {
             spec.budget = budget;
         }
+    }
+    if study.began_in_format_1() && spec.budget.epochs > study.creation.spec.budget.epochs {
+        report("format 1 kept no checkpoints of finished trials: those restart from epoch 1");
     }
     let (trials, epochs) = (spec.trials_max(), spec.budget.epochs);
     if let (true, Inputs::Named { lag }) = (spec.search.sampler.learns(), spec.search.inputs)

@@ -8,6 +8,7 @@ use crate::code::Code as CodeFiles;
 use crate::description::bytes_text;
 use crate::error::{Code, Error};
 use crate::launch::{Understood, read_study, understand, understand_with};
+use crate::same_study::adopt;
 use crate::study_file::StudyFile;
 use crate::too_large::too_large;
 use clap::Args;
@@ -103,7 +104,13 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
              bits, because the device or the processor is another one"
         ));
     }
-    let prepared = understood.prepare(&std::env::temp_dir())?;
+    let mut prepared = understood.prepare(&std::env::temp_dir())?;
+    let name = args.name.as_ref().unwrap_or(&prepared.creation.spec.name);
+    let client = args.cluster.client()?;
+    // Usually there is no such study. Any other error recurs below.
+    if let Ok(stored) = block_on(async { Ok(client.records(name, 0, Duration::ZERO).await?) }) {
+        adopt(&mut prepared, &stored, None);
+    }
     let submission = Submission::new(prepared, args.name.clone(), args.priority);
     let client = Arc::new(args.cluster.client()?);
     let line = Line::new();

@@ -1,6 +1,7 @@
 //! `wallaby verify RUN`.
 
 use super::{Outcome, RunPath, read_run, report, show};
+use crate::description::{class_name, numerics_text};
 use crate::error::{Code, Error};
 use crate::verify::{Verdict, Verifier};
 use clap::Args;
@@ -23,9 +24,14 @@ pub(super) struct VerifyArgs {
 pub(super) fn verify(args: &VerifyArgs, registry: &Registry) -> Outcome {
     let recorded = read_run(&args.path)?;
     let verifier = Verifier::of_run(recorded, registry)?;
-    let same_numerics = verifier.same_numerics()?;
-    if !same_numerics {
-        report("this machine is of another numerics class than the one that recorded this run");
+    let (own, study) = (verifier.own_class()?, verifier.study());
+    if study.numerics.iter().any(|class| *class != own) {
+        report(&format!(
+            "this run was computed, at least in part, in another numerics class: {}\n\
+             this machine has {}: each trial is checked up to the first unit of another class that differs here",
+            numerics_text(study),
+            class_name(own),
+        ));
     }
     let all = verifier.trials();
     let trials = match args.trial.map(TrialId) {
@@ -39,9 +45,16 @@ pub(super) fn verify(args: &VerifyArgs, registry: &Registry) -> Outcome {
     if trials.is_empty() {
         show("no trial yet: nothing to verify\n");
     }
-    let mut different = 0;
+    let (mut different, mut unchecked) = (0, 0);
     for trial in &trials {
-        match verifier.verify(*trial)? {
+        match verifier.verify(*trial, own)? {
+            Verdict::OtherClass(equal, unit, class) => {
+                unchecked += 1;
+                let class = class_name(class);
+                show(&format!(
+                    "{trial}: {equal} units equal; not checked from {unit} on, computed in {class}\n"
+                ));
+            }
             Verdict::Equal(units) => show(&format!("{trial}: {units} units, every bit equal\n")),
             Verdict::Different(what) => {
                 different += 1;
@@ -49,17 +62,21 @@ pub(super) fn verify(args: &VerifyArgs, registry: &Registry) -> Outcome {
             }
         }
     }
-    if args.trial.is_none() {
+    if args.trial.is_none() && study.began_in_format_1() {
+        show("decisions not checked: format 1 had other samplers and policies\n");
+    } else if args.trial.is_none() {
         let decisions = verifier.check_decisions();
         let decisions = decisions
             .map_err(|what| Error::CheckFailed(format!("another decision follows: {what}")))?;
         show(&format!("{decisions} decisions, each follows from the results\n"));
     }
-    match (different, same_numerics) {
-        (0, _) => Ok(Code::Done),
-        (n, true) => Err(Error::CheckFailed(format!("{n} of {} trials differ", trials.len()))),
-        (n, false) => Err(Error::OtherNumerics(format!(
-            "{n} of {} trials differ, as they may on another numerics class",
+    match (different, unchecked) {
+        (0, 0) => Ok(Code::Done),
+        (1.., _) => {
+            Err(Error::CheckFailed(format!("{different} of {} trials differ", trials.len())))
+        }
+        _ => Err(Error::OtherNumerics(format!(
+            "{unchecked} of {} trials cannot be checked to their end: they ran in another numerics class",
             trials.len()
         ))),
     }

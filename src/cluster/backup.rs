@@ -14,7 +14,7 @@ pub(crate) use writing::back_up;
 use serde::{Deserialize, Serialize};
 
 /// The version of the file that this build writes, and the newest that it reads.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 /// The names of what is in it.
 const ABOUT: &str = "backup.json";

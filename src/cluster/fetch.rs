@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::launch::{THIS_NODE, workbench};
 use crate::open_run::{THE_STUDY, require_ours};
 use crate::recorded::Recorded;
+use crate::recorded::migrate;
 use crate::results::{write_best, write_report, write_tables};
 use crate::run_folder::{About, FolderError, Lock, RunFolder};
 use std::path::Path;
@@ -96,6 +97,7 @@ fn begin(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
     require_ours(folder, &fingerprint, false)?;
     let lock = folder.lock()?;
     require_ours(folder, &fingerprint, false)?;
+    migrate(folder, &lock)?;
     require_earlier(folder, &remote.entries)?;
     folder.write("study.json", creation.document.as_bytes())?;
     folder.set_about(&About::new(&creation.spec.name, creation.fingerprint))?;

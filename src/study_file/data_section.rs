@@ -70,6 +70,22 @@ impl DataSection {
         given
     }
 
+    /// Restores the defaults of a stored study, whose document has only the keys that were set. A
+    /// release that changes one of these values must write the new one into the document.
+    pub(crate) fn pin_defaults(&mut self, partitions: u32) {
+        let (spec, is_default) = (&mut self.spec, |key| !self.given.contains_key(key));
+        spec.partitions = Some(partitions);
+        if is_default("validation") {
+            spec.validation = HeldBack::Share(0.2);
+        }
+        if is_default("test") {
+            spec.test = HeldBack::Share(0.0);
+        }
+        if is_default("scaling") {
+            spec.scaling = ScalingKind::Deviation;
+        }
+    }
+
     /// The first key that is not the same.
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
         let (ours, theirs) = (self.canonical(), other.canonical());
@@ -172,6 +188,8 @@ pub(super) fn check(
 }
 
 fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {
+    let base = section.get("folder").and_then(|field| field.text("a folder", report));
+    let folder = base.unwrap_or(folder);
     let path = section.require("path", "a data file, a folder or an address", report);
     let path = path.and_then(|field| field.text("a data file, a folder or an address", report));
     Source {
@@ -184,10 +202,16 @@ fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {
     }
 }
 
-/// Everything that the section says, as JSON.
+/// Everything that the section says, as JSON. `folder` becomes part of the paths, and `standardize`
+/// becomes `scaling`.
 fn given(section: &Section<'_>) -> Map<String, Json> {
-    let fields = section.fields();
-    fields.map(|(key, field)| (key.to_owned(), json::content(&field.node.content))).collect()
+    let entry = |(key, field): (&str, Field<'_>)| match (key, &field.node.content) {
+        ("standardize", Content::Bool(false)) => Some(("scaling".to_owned(), "none".into())),
+        ("standardize", _) => Some(("scaling".to_owned(), "deviation".into())),
+        ("folder", _) => None,
+        (key, content) => Some((key.to_owned(), json::content(content))),
+    };
+    section.fields().filter_map(entry).collect()
 }
 
 /// A share of the rows, or a file of their own, which is read as the data is.
@@ -222,7 +246,14 @@ fn scalings(
     section: &Section<'_>,
     report: &mut Report,
 ) -> (ScalingKind, BTreeMap<String, ScalingKind>) {
-    let usual = ScalingKind::Deviation;
+    let mut usual = ScalingKind::Deviation;
+    if let Some(field) = section.get("standardize") {
+        if section.get("scaling").is_some() {
+            field.remark("conflicts with data.scaling, expected only one of the two", report);
+        } else if field.flag(report) == Some(false) {
+            usual = ScalingKind::None;
+        }
+    }
     match section.get("scaling") {
         None => (usual, BTreeMap::new()),
         Some(field) if matches!(field.node.content, Content::Table(_)) => {

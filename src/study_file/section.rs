@@ -23,6 +23,7 @@ pub const SECTIONS: Sections = &[
         "data",
         &[
             ("path", "A file, a pattern such as `data/*.csv`, a folder or an address"),
+            ("folder", "The base of relative data paths; default: the folder of the study file"),
             ("target", "The column to predict; numbers count from 0, and -1 is the last column"),
             ("task", "What to learn; if absent, this follows from the target"),
             (
@@ -58,6 +59,10 @@ pub const SECTIONS: Sections = &[
             (
                 "scaling",
                 "How numbers are scaled: one word (`deviation` if absent), or a table with a word for each column",
+            ),
+            (
+                "standardize",
+                "Alias: `true` is `scaling = \"deviation\"`, `false` is `scaling = \"none\"`",
             ),
             ("window", "How many steps of a series an example has; 1 if absent"),
             ("horizon", "How many steps after its last one the target of an example lies"),

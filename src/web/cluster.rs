@@ -11,6 +11,7 @@ use axum::response::Response;
 use axum::routing::any;
 use axum::{Extension, Router};
 use wallaby_core::cluster::user::Rights;
+use wallaby_core::encoding::decode;
 use wallaby_core::record::Creation;
 use wallaby_train::program::FOLDER;
 
@@ -44,8 +45,7 @@ async fn without_programs(request: Request) -> Result<Request, Problem> {
     let (parts, body) = request.into_parts();
     let wrong = |error: String| Problem::new(StatusCode::BAD_REQUEST, error);
     let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|error| wrong(error.to_string()))?;
-    let creation: Creation =
-        postcard::from_bytes(&body).map_err(|error| wrong(format!("no study: {error}")))?;
+    let creation: Creation = decode(&body).map_err(|error| wrong(format!("no study: {error}")))?;
     if creation.spec.models.0.iter().any(|model| model.contains_key(FOLDER)) {
         let words = "a study with programs: expected somebody with the role admin, or nodes that run as root \
                      and give programs users of their own";

@@ -24,7 +24,9 @@ mod large_run;
 mod listing;
 mod live_view;
 mod mistakes;
+mod numerics;
 mod odd_studies;
+mod old_spellings;
 mod output;
 mod own_model;
 mod pages;
@@ -42,6 +44,8 @@ mod run_record;
 mod sandbox;
 mod searches;
 mod small_disk;
+#[cfg(target_os = "linux")]
+mod stored;
 mod verification;
 mod wall_clock;
 mod wrong_input;

@@ -173,10 +173,8 @@ fn a_cluster_runs_the_code_that_a_study_brings_along() {
 }
 
 #[test]
-#[allow(clippy::print_stderr, reason = "the test runner shows it with --nocapture")]
 fn a_class_that_saves_too_little_is_found_out() {
     if raw_data::python().is_none() {
-        eprintln!("SKIPPED: there is no PyTorch here");
         return;
     }
     let sandbox = Sandbox::new();
@@ -199,10 +197,8 @@ fn a_class_that_saves_too_little_is_found_out() {
 }
 
 #[test]
-#[allow(clippy::print_stderr, reason = "the test runner shows it with --nocapture")]
 fn a_network_in_pytorch_hops_and_ends_in_the_same_bits() {
     if raw_data::python().is_none() {
-        eprintln!("SKIPPED: there is no PyTorch here");
         return;
     }
     let sandbox = Sandbox::new();

@@ -2,6 +2,7 @@
 
 use crate::sandbox::{Sandbox, noise};
 use serde_json::Value as Json;
+use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 /// The shortest study that there is, and a little data to be quick with.
@@ -140,14 +141,18 @@ fn a_series_is_forecast_from_its_past() {
 pub(crate) fn python() -> Option<String> {
     let python = std::env::var("WALLABY_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let found = Command::new(&python).args(["-c", "import torch, safetensors"]).output();
-    found.is_ok_and(|output| output.status.success()).then_some(python)
+    let found = found.is_ok_and(|output| output.status.success());
+    if !found {
+        // Not `eprintln!`, which the test runner hides.
+        let words = format!("SKIPPED: PyTorch models, as {python} lacks torch or safetensors\n");
+        let _ = std::io::stderr().write_all(words.as_bytes());
+    }
+    found.then_some(python)
 }
 
 #[test]
-#[allow(clippy::print_stderr, reason = "the test runner shows it with --nocapture")]
 fn pytorch_gives_the_same_answers_from_the_same_raw_rows() {
     let Some(python) = python() else {
-        eprintln!("SKIPPED: there is no PyTorch here");
         return;
     };
     let sandbox = sandbox();

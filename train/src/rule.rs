@@ -184,8 +184,8 @@ impl Step {
 
     #[inline(always)]
     fn update(self, weights: &mut [f32], gradients: &[f32], first: &mut [f32], second: &mut [f32]) {
-        debug_assert!(weights.len() == gradients.len() && weights.len() == first.len());
-        debug_assert!(
+        assert!(weights.len() == gradients.len() && weights.len() == first.len());
+        assert!(
             second.len() == weights.len() || matches!(self, Self::Sgd { .. } | Self::Lion { .. })
         );
         match self {

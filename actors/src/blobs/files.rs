@@ -30,14 +30,19 @@ impl Files {
     pub(super) fn open(root: &Path) -> Result<Self, BlobError> {
         private::create_folder(root).map_err(|error| BlobError::from_io(root, error))?;
         let parent = root.parent().filter(|parent| !parent.as_os_str().is_empty());
-        sync_folder(parent.unwrap_or(Path::new(".")))?;
+        let is_writable = rustix::fs::access(root, rustix::fs::Access::WRITE_OK).is_ok();
+        if is_writable {
+            sync_folder(parent.unwrap_or(Path::new(".")))?;
+        }
         let files = Self {
             root: root.to_owned(),
             writes: AtomicU64::new(0),
             durable_folders: Mutex::default(),
         };
         files.visit(|_, name, path| match name.to_str() {
-            Some(name) if name.starts_with(UNFINISHED) => remove_if_there(path).map(drop),
+            Some(name) if name.starts_with(UNFINISHED) && is_writable => {
+                remove_if_there(path).map(drop)
+            }
             _ => Ok(()),
         })?;
         Ok(files)

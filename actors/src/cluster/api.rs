@@ -112,7 +112,7 @@ async fn hello(State(context): State<ApiContext>) -> Json<Hello> {
     let voters = leadership.as_ref().map(|now| now.voters.clone()).unwrap_or_default();
     let voter = |id: NodeId| Voter { id: id.0, name: context.name_of(id) };
     Json(Hello {
-        protocol: super::api_types::PROTOCOL,
+        protocol: context.directory().common_protocol(),
         version: context.version().to_owned(),
         name: context.name().to_owned(),
         id: context.id().0,

@@ -15,11 +15,11 @@ use wallaby_core::cluster::{Cause, Wanted};
 use wallaby_core::ids::{Epoch, PartitionId, SlotId, TrialId};
 use wallaby_core::unit::{Step, Unit};
 
-/// The version of the HTTP interface, sent with every request.
-pub const PROTOCOL: u32 = 1;
+/// The oldest protocol version of this build; see [`wallaby_links::protocol`].
+pub const PROTOCOL: u32 = wallaby_links::protocol::Protocols::SUPPORTED.oldest;
 
 /// The header that carries [`PROTOCOL`].
-pub const PROTOCOL_HEADER: &str = "wallaby-protocol";
+pub const PROTOCOL_HEADER: &str = wallaby_links::protocol::OLDEST_HEADER;
 
 /// The header of every answer that names the cluster of the node.
 pub const CLUSTER_HEADER: &str = "wallaby-cluster";
@@ -40,7 +40,7 @@ pub struct ErrorBody {
 /// `GET /v1/hello`: who a node is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The protocol it speaks.
+    /// The newest protocol version that it and all nodes that it knows speak.
     pub protocol: u32,
     /// Its build.
     pub version: String,

@@ -39,7 +39,7 @@ impl Page {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
         };
-        debug_assert_eq!(kind == Kind::Counter, name.ends_with("_total"), "{name}");
+        assert_eq!(kind == Kind::Counter, name.ends_with("_total"), "{name}");
         let page = &mut self.0;
         let mut written = writeln!(page, "# HELP {name} {help}\n# TYPE {name} {word}");
         for (of, value) in samples {

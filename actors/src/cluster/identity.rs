@@ -5,6 +5,7 @@
 //! not come back under its number. So a number is never chosen but drawn, and one whose journal is gone
 //! is given up: the node joins as a new one, and votes again when the leader wants it to.
 
+use crate::journal::format1;
 use crate::private;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -104,13 +105,18 @@ impl Identity {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read.map_err(|source| IdentityError::File { path: path.clone(), source })?,
         };
-        let identity: Self = match serde_json::from_str(&text) {
-            Err(error) => return Err(IdentityError::Damaged { path, why: error.to_string() }),
-            Ok(identity) => identity,
+        let damaged = |error: serde_json::Error| IdentityError::Damaged {
+            path: path.clone(),
+            why: error.to_string(),
         };
-        if identity.format > FORMAT {
-            return Err(IdentityError::Newer { path, found: identity.format });
+        let mut json: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;
+        // Before its other fields, which differ between formats.
+        match json["format"].as_u64().and_then(|found| u32::try_from(found).ok()) {
+            Some(1) => json = format1::identity(&json),
+            Some(found) if found > FORMAT => return Err(IdentityError::Newer { path, found }),
+            _ => {}
         }
+        let identity: Self = serde_json::from_value(json).map_err(damaged)?;
         if identity.secret != secret {
             let (found, expected) = (identity.secret, secret.to_owned());
             return Err(IdentityError::OtherSecret { path, found, expected });

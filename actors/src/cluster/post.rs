@@ -74,7 +74,7 @@ impl Post {
     /// # Errors
     /// The actor cannot be started.
     pub async fn start(me: &str, inbox: mpsc::Sender<(String, Vec<u8>)>) -> Result<Self, SpawnErr> {
-        debug_assert!(me.len() <= SENDER_BYTES_MAX);
+        assert!(me.len() <= SENDER_BYTES_MAX);
         let windows = Arc::new(Windows::default());
         let credits = Arc::new(Credits::new(me, Arc::clone(&windows)));
         let (sender, letters) = mpsc::unbounded_channel();

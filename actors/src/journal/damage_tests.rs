@@ -143,7 +143,7 @@ async fn a_journal_of_a_newer_build_is_told_from_a_damaged_one() {
     store.write(Durability::Immediate, newer).unwrap();
     journal.close().await.unwrap();
     let error = read_journal(&path).unwrap_err();
-    assert!(matches!(error, JournalError::Newer { found: 3, known: 2, .. }), "{error:?}");
+    assert!(matches!(error, JournalError::Newer { found: 4, known: 3, .. }), "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,7 +23,7 @@ pub enum JournalError {
         found: String,
     },
     /// A newer build wrote this journal.
-    #[error("journal {} has format version {found}, expected at most {known}", path.display())]
+    #[error("journal {} has format version {found}, expected at most {known}: it was written by a newer wallaby, use that version", path.display())]
     Newer {
         /// The journal's file.
         path: PathBuf,
@@ -31,6 +31,15 @@ pub enum JournalError {
         found: u32,
         /// The newest version that this build reads.
         known: u32,
+    },
+    /// The journal must be converted by [`super::format1`] first.
+    #[error(
+        "journal {} has format 1, unlike the rest of its folder: restore the whole original folder, which is then migrated",
+        path.display()
+    )]
+    Format1 {
+        /// The journal's file.
+        path: PathBuf,
     },
     /// No space is left for the file to grow. The journal must be opened again once there is
     /// space; everything acknowledged before is then still there.

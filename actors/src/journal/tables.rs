@@ -10,7 +10,7 @@ use std::path::Path;
 use wallaby_core::ids::Seq;
 
 /// The newest version of the file's format that this build reads and writes.
-pub(super) const VERSION: u32 = 2;
+pub(super) const VERSION: u32 = 3;
 
 /// A table of payloads under ascending numbers.
 pub(super) struct Numbered {
@@ -54,11 +54,13 @@ pub(super) struct View<'a> {
 
 impl View<'_> {
     /// The file's format version; an error if it is not known to this build.
-    pub(super) fn check_format(&self) -> Result<(), JournalError> {
+    pub(super) fn check_format(&self) -> Result<u32, JournalError> {
         let path = self.path.to_owned();
         let table = self.transaction.open_table(FORMAT).map_err(|error| self.error(error))?;
         match table.get("version").map_err(|error| self.error(error))?.map(|found| found.value()) {
-            Some(VERSION) => Ok(()),
+            Some(1) => Err(JournalError::Format1 { path }),
+            // Versions 2 and 3 differ only in the records, which carry their own format.
+            Some(found @ 2..=VERSION) => Ok(found),
             Some(found) if found > VERSION => {
                 Err(JournalError::Newer { path, found, known: VERSION })
             }
@@ -103,6 +105,13 @@ impl View<'_> {
         Ok(last.map(|(number, payload)| (number.value(), payload.value().to_vec())))
     }
 
+    /// The stored bytes of a single value, if it was ever set.
+    pub(super) fn field_bytes(&self, name: &str) -> Result<Option<Vec<u8>>, JournalError> {
+        let table = self.transaction.open_table(FIELDS).map_err(|error| self.error(error))?;
+        let stored = table.get(name).map_err(|error| self.error(error))?;
+        Ok(stored.map(|payload| payload.value().to_vec()))
+    }
+
     /// A single value, if it was ever set.
     pub(super) fn field<T: DeserializeOwned>(
         &self,
@@ -124,7 +133,7 @@ pub(super) struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Creates all tables of a new file and marks it with the format version.
+    /// Creates the tables that the file lacks and marks it with the format version.
     pub(super) fn create_tables(&self, version: u32) -> Result<(), JournalError> {
         for table in [&LOG, &RECORDS] {
             let created = self.transaction.open_table(table.definition());

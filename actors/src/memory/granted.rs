@@ -38,6 +38,11 @@ pub(super) fn taken() -> Option<u64> {
 }
 
 fn machine() -> Option<u64> {
+    if cfg!(target_os = "macos") {
+        let sysctl =
+            std::process::Command::new("/usr/sbin/sysctl").args(["-n", "hw.memsize"]).output();
+        return String::from_utf8(sysctl.ok()?.stdout).ok()?.trim().parse().ok();
+    }
     kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")
 }
 

@@ -2,11 +2,13 @@
 //! come while others are written share the next commit.
 
 use super::SchedulerMsg;
+use crate::directory::Directory;
 use crate::journal::Journal;
 use ractor::ActorRef;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use wallaby_core::cluster::{ClusterRecord, Ticket};
+use wallaby_core::encoding::encode;
 use wallaby_core::ids::Term;
 
 /// Records that become durable together.
@@ -31,6 +33,7 @@ impl Drop for Appending {
 /// The task that appends.
 pub(super) struct Appender {
     journal: Journal,
+    directory: Directory,
     term: Term,
     scheduler: ActorRef<SchedulerMsg>,
     batches: mpsc::UnboundedReceiver<Batch>,
@@ -40,11 +43,12 @@ impl Appender {
     /// Starts the task; it ends with what is returned, or after its first failure.
     pub(super) fn start(
         journal: Journal,
+        directory: Directory,
         term: Term,
         scheduler: ActorRef<SchedulerMsg>,
     ) -> Appending {
         let (batches, received) = mpsc::unbounded_channel();
-        let appender = Self { journal, term, scheduler, batches: received };
+        let appender = Self { journal, directory, term, scheduler, batches: received };
         let task = tokio::spawn(appender.run()).abort_handle();
         Appending { batches, task }
     }
@@ -57,7 +61,8 @@ impl Appender {
             }
             let last = group.iter().map(|batch| batch.ticket).max().unwrap_or_default();
             let records = group.iter().flat_map(|batch| &batch.records);
-            let records = records.map(ClusterRecord::encode).collect();
+            let format = self.directory.record_format();
+            let records = records.map(|record| encode(record, format)).collect();
             match self.journal.append_in(self.term, records).await {
                 // A leader that is gone needs to know nothing.
                 Ok(_) => drop(self.scheduler.cast(SchedulerMsg::Durable(last))),

@@ -130,11 +130,11 @@ impl Cause {
             Cause::NoRoomForData { .. } => {
                 "free some space on a node, or add a node with more".to_owned()
             }
-            Cause::NoNodeOfClass { .. } => {
-                "start a node with the device, processor and version that computed it before; \
-                 `wallaby nodes` shows the classes"
-                    .to_owned()
-            }
+            Cause::NoNodeOfClass { .. } => format!(
+                "start a node of that class (`wallaby nodes` lists them); after {} s the study moves to \
+                 another class, if live nodes hold its data: submit it again to restore the data",
+                super::coordinator::CLASS_WAIT_MILLIS / 1_000
+            ),
             Cause::NoOpenNode { .. } => "add a node, or start one again".to_owned(),
             Cause::NoSpace { .. } => {
                 "free some space there; the nodes try again by themselves, and `wallaby resume` \

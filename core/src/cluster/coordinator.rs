@@ -1,6 +1,7 @@
 //! The leader's decisions: an engine for each study, and what the studies share.
 
 mod causes;
+mod classes;
 mod copies;
 mod events;
 mod garbage;
@@ -15,6 +16,7 @@ mod sharing;
 mod studies;
 
 pub use causes::want_of_majority;
+pub(super) use classes::CLASS_WAIT_MILLIS;
 pub use events::{ClusterCommand, ClusterEvent, Purpose, Ticket};
 
 use super::catalog::Catalog;
@@ -66,6 +68,8 @@ pub struct Coordinator {
     reserved: Deadlines<Digest>,
     /// When it is looked where data should lie.
     placements_at: Option<Moment>,
+    /// Until when studies wait for a node of their numerics class.
+    class_waits: BTreeMap<StudyId, Moment>,
     copies: Copies,
     left_out: LeftOut,
     garbage: Garbage,
@@ -105,6 +109,7 @@ impl Coordinator {
             absent: Deadlines::default(),
             reserved: Deadlines::default(),
             placements_at: None,
+            class_waits: BTreeMap::new(),
             copies: Copies::default(),
             left_out: LeftOut::default(),
             garbage: Garbage::default(),
@@ -176,6 +181,7 @@ impl Coordinator {
             ClusterEvent::Ticked => self.tick(),
         }
         self.note_deed(deed);
+        self.review_classes();
         self.share_slots();
         self.make_copies();
         self.flush();
@@ -190,6 +196,7 @@ impl Coordinator {
             self.absent.next(),
             self.reserved.next(),
             self.placements_at,
+            self.next_class_review(),
             self.copies.next(),
             self.left_out.next(),
             self.garbage.next(),
@@ -273,9 +280,13 @@ impl Coordinator {
         self.studies.all().map(|(id, study)| (id, study.study()))
     }
 
-    fn lead(&mut self, id: StudyId, mut study: LedStudy) {
-        // A study stays within the class of its first units: the same bits come only from there.
-        let class = study.study().numerics.first().copied().unwrap_or(self.numerics);
+    fn lead(&mut self, id: StudyId, study: LedStudy) {
+        // A study stays in its class while it can: only there are its results bit-identical.
+        let class = study.study().numerics.last().copied().unwrap_or(self.numerics);
+        self.lead_in(class, id, study);
+    }
+
+    fn lead_in(&mut self, class: Digest, id: StudyId, mut study: LedStudy) {
         study.lead(self.term, class, self.now);
         if study.engine().is_some() {
             let away = study.placement.iter().flatten().filter(|node| !self.hosts.contains(**node));
@@ -290,6 +301,8 @@ impl Coordinator {
         for node in self.hosts.nodes().collect::<Vec<_>>() {
             self.offer_anew(id, node);
         }
+        let kept = self.studies.live_one(id).map(LedStudy::kept).unwrap_or_default();
+        kept.into_iter().for_each(|state| self.tell_of_copies(id, state));
         self.collect(id);
     }
 

@@ -7,6 +7,7 @@
 
 use super::user::Rights;
 use crate::ids::{Moment, NodeId, Term};
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -18,11 +19,13 @@ pub const ENTRIES_MAX: usize = 10_000;
 const AUTHOR_CHARS_MAX: usize = 100;
 
 /// Who asked for something.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Author {
     /// `user@host`, as the client says.
+    #[n(0)]
     pub user: String,
     /// The client's address, as the node that it asked saw it.
+    #[n(1)]
     pub address: String,
 }
 
@@ -38,137 +41,189 @@ impl Author {
 }
 
 /// Why a node is gone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Absence {
     /// It was asked to leave, and has handed over.
+    #[n(0)]
     Drained,
     /// Its machine refuses connections: the process has ended.
+    #[n(1)]
     Ended,
     /// Nothing was heard of it for too long.
+    #[n(2)]
     Silent,
     /// Another node has come under its number.
+    #[n(3)]
     Replaced,
 }
 
 /// How a member of the journal has changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum MemberChange {
     /// It votes from now on.
+    #[n(0)]
     Promoted,
     /// It votes no more.
+    #[n(1)]
     Demoted,
     /// It is no member any more.
+    #[n(2)]
     Removed,
 }
 
 /// What can stand in the diary, in the past tense. Names are those of that time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Happening {
     /// A node has come, or has started anew.
+    #[n(0)]
     NodeJoined {
         /// Its number.
+        #[n(0)]
         node: NodeId,
         /// Which of its lives.
+        #[n(1)]
         boot: u64,
         /// Its name.
+        #[n(2)]
         name: String,
     },
     /// A node has gone.
+    #[n(1)]
     NodeLeft {
         /// Its number.
+        #[n(0)]
         node: NodeId,
         /// Which of its lives.
+        #[n(1)]
         boot: u64,
         /// Its name.
+        #[n(2)]
         name: String,
         /// Why.
+        #[n(3)]
         why: Absence,
     },
     /// Somebody asked a node to leave.
+    #[n(2)]
     NodeDrained {
         /// Its name.
+        #[n(0)]
         name: String,
     },
     /// A node began to lead.
+    #[n(3)]
     LeaderElected {
         /// Its number.
+        #[n(0)]
         node: NodeId,
         /// Its name.
+        #[n(1)]
         name: String,
         /// Its term.
+        #[n(2)]
         term: Term,
     },
     /// A member of the journal has changed.
+    #[n(4)]
     MemberChanged {
         /// Its name.
+        #[n(0)]
         name: String,
         /// How.
+        #[n(1)]
         change: MemberChange,
     },
     /// The data of a study has got other places: a holder is gone, or there are new nodes.
+    #[n(5)]
     DataMoved {
         /// The study's name.
+        #[n(0)]
         study: String,
     },
     /// A study was submitted.
+    #[n(6)]
     StudySubmitted {
         /// Its name.
+        #[n(0)]
         study: String,
     },
     /// Somebody paused a study.
+    #[n(7)]
     StudyPaused {
         /// Its name.
+        #[n(0)]
         study: String,
     },
     /// Somebody let a study go on.
+    #[n(8)]
     StudyResumed {
         /// Its name.
+        #[n(0)]
         study: String,
     },
     /// Somebody gave a study another budget.
+    #[n(9)]
     StudyExtended {
         /// Its name.
+        #[n(0)]
         study: String,
     },
     /// Somebody cancelled a study.
+    #[n(10)]
     StudyCancelled {
         /// Its name.
+        #[n(0)]
         study: String,
     },
     /// Somebody gave a study another priority.
+    #[n(11)]
     StudyPrioritised {
         /// Its name.
+        #[n(0)]
         study: String,
         /// The priority.
+        #[n(1)]
         priority: u32,
     },
     /// Somebody deleted a study.
+    #[n(12)]
     StudyDeleted {
         /// Its name.
+        #[n(0)]
         study: String,
     },
     /// Somebody may use the cluster from a browser, or may no more.
+    #[n(13)]
     UserChanged {
         /// The name.
+        #[n(0)]
         name: String,
         /// `None` for no more.
+        #[n(1)]
         rights: Option<Rights>,
     },
     /// The address that a study names could not be told of it.
+    #[n(14)]
     StudyNotTold {
         /// Its name.
+        #[n(0)]
         study: String,
         /// Why.
+        #[n(1)]
         why: String,
     },
     /// Somebody gave a study a configuration to try.
+    #[n(15)]
     StudyEnqueued {
         /// Its name.
+        #[n(0)]
         study: String,
     },
     /// Somebody changed what is said of a study.
+    #[n(16)]
     StudyLabelled {
         /// Its name.
+        #[n(0)]
         study: String,
     },
 }
@@ -273,17 +328,22 @@ impl fmt::Display for Happening {
 }
 
 /// An entry of the diary.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Entry {
     /// Entries are numbered from 0, without gaps.
+    #[n(0)]
     pub number: u64,
     /// When it happened, on the leader's clock.
+    #[n(1)]
     pub at: Moment,
     /// What happened.
+    #[n(2)]
     pub what: Happening,
     /// Who asked for it, if it was asked for.
+    #[n(3)]
     pub by: Option<Author>,
     /// How often the same had happened shortly before without an entry of its own.
+    #[n(4)]
     pub repeats: u32,
 }
 

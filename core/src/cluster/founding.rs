@@ -7,6 +7,7 @@
 //! as many nodes no two clusters can come to exist, whatever each of them sees.
 
 use crate::ids::{Moment, NodeId};
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,9 +18,22 @@ const BACKING_MILLIS: u64 = 5_000;
 
 /// Which cluster: drawn when it is founded, and remembered by every node of it.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Default,
+    Serialize,
+    Deserialize,
+    Encode,
+    Decode,
 )]
 #[serde(transparent)]
+#[cbor(transparent)]
 pub struct ClusterId(pub u64);
 
 impl fmt::Display for ClusterId {

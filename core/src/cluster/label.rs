@@ -1,6 +1,7 @@
 //! What people say of a study. Nothing follows from it.
 
 use crate::ids::TrialId;
+use minicbor::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -9,18 +10,25 @@ use std::collections::BTreeMap;
 pub const LABEL_CHARS_MAX: usize = 10_000;
 
 /// What people say of a study.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema, Encode, Decode,
+)]
 #[serde(default)]
 pub struct Label {
     /// Who submitted the study, as that client said; empty if nobody knows.
+    #[n(0)]
     pub by: String,
     /// A text.
+    #[n(1)]
     pub note: String,
     /// Words to find it by.
+    #[n(2)]
     pub tags: Vec<String>,
     /// Whether lists leave it out.
+    #[n(3)]
     pub archived: bool,
     /// A note on each of some trials.
+    #[n(4)]
     pub trials: BTreeMap<TrialId, String>,
 }
 

@@ -2,14 +2,13 @@
 //! Small things only; blobs go over HTTP. Bytes that are no letter are an error, never a panic.
 
 use super::record::StudyId;
+use crate::encoding::{self, Format};
 use crate::engine::{Event, Start, Try};
 use crate::ids::{Digest, NodeId, SlotId, Stamp, Term};
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
-
-/// The version of the letters; nodes of another one are not let in.
-const FORMAT: u8 = 3;
 
 /// One life of a node, from the start of its process to its end: what letters go to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,124 +39,167 @@ impl fmt::Display for Life {
 }
 
 /// A letter.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Letter {
     /// From the leader of a term to a node.
-    Order(Term, Order),
+    #[n(0)]
+    Order(#[n(0)] Term, #[n(1)] Order),
     /// From the leader of a term to a node: say this number back.
-    Beat(Term, u64),
+    #[n(1)]
+    Beat(#[n(0)] Term, #[n(1)] u64),
     /// From a node to the leader of a term.
-    News(Term, News),
+    #[n(2)]
+    News(#[n(0)] Term, #[n(1)] News),
 }
 
 /// What a leader wants of a node.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Order {
     /// Say who you are, what you have and what you run.
+    #[n(0)]
     Report,
     /// Start a unit.
+    #[n(1)]
     Start {
         /// Of which study.
+        #[n(0)]
         study: StudyId,
         /// What, where, from which state.
+        #[n(1)]
         start: Box<Start>,
         /// Who has that state; the node itself may be among them.
+        #[n(2)]
         sources: Vec<NodeId>,
         /// For so many milliseconds it may make no progress: then it counts as hung.
+        #[n(3)]
         patience_millis: u64,
     },
     /// End a unit between two batches: its result is of no use any more.
-    Stop(StudyId, Try),
+    #[n(2)]
+    Stop(#[n(0)] StudyId, #[n(1)] Try),
     /// Get a blob.
+    #[n(3)]
     Copy {
         /// Which blob.
+        #[n(0)]
         blob: Digest,
         /// Who has it.
+        #[n(1)]
         sources: Vec<NodeId>,
         /// Whether it must survive a loss of power.
+        #[n(2)]
         durable: bool,
         /// Whether it is data, not a checkpoint.
+        #[n(3)]
         data: bool,
     },
     /// Remove a blob, unless it has come anew since it had this stamp.
-    Release(Digest, Stamp),
+    #[n(4)]
+    Release(#[n(0)] Digest, #[n(1)] Stamp),
     /// Take no more units: you are about to leave.
+    #[n(5)]
     Drain,
     /// Others have all that you had: leave.
+    #[n(6)]
     Leave,
 }
 
 /// What a node tells a leader.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum News {
     /// The answer to [`Order::Report`]. With `more`, other blobs follow.
+    #[n(0)]
     Report {
         /// The node as it is, with the first of its blobs.
+        #[n(0)]
         report: Box<Report>,
         /// Whether [`News::Holds`] follows.
+        #[n(1)]
         more: bool,
     },
     /// More blobs that belong to the report.
+    #[n(1)]
     Holds {
         /// The blobs.
+        #[n(0)]
         blobs: Vec<(Digest, Stamp)>,
         /// Whether still others follow.
+        #[n(1)]
         more: bool,
     },
     /// Something for a study; of a result the stamp of the state, if that is still there.
-    Told(StudyId, Event, Option<Stamp>),
+    #[n(2)]
+    Told(#[n(0)] StudyId, #[n(1)] Event, #[n(2)] Option<Stamp>),
     /// A blob is here now.
+    #[n(3)]
     Arrived {
         /// Which blob.
+        #[n(0)]
         blob: Digest,
         /// Tells this time from earlier ones.
+        #[n(1)]
         stamp: Stamp,
         /// So many bytes were moved for it.
+        #[n(2)]
         moved: u64,
     },
     /// A blob could not be had.
+    #[n(4)]
     Missed {
         /// Which blob.
+        #[n(0)]
         blob: Digest,
         /// Why.
+        #[n(1)]
         why: String,
     },
     /// A trainer died and has a successor.
-    SlotLost(SlotId),
+    #[n(5)]
+    SlotLost(#[n(0)] SlotId),
     /// The node wants to leave.
+    #[n(6)]
     WantsToDrain,
     /// The number of a [`Letter::Beat`].
-    Beat(u64),
+    #[n(7)]
+    Beat(#[n(0)] u64),
 }
 
 /// What a node tells a leader about itself.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Report {
     /// The node.
+    #[n(0)]
     pub node: NodeId,
     /// Which of its lives: rises with every start of the process.
+    #[n(1)]
     pub boot: u64,
     /// Its name.
+    #[n(2)]
     pub name: String,
     /// Number of slots.
+    #[n(3)]
     pub slots: u32,
     /// Its numerics class.
+    #[n(4)]
     pub numerics: Digest,
     /// Bytes that it can take.
+    #[n(5)]
     pub room: u64,
     /// All blobs that it has, each with its stamp; what its results made among them.
+    #[n(6)]
     pub held: Vec<(Digest, Stamp)>,
     /// Whether it wants to leave.
+    #[n(7)]
     pub draining: bool,
     /// What its trainers run, and their last results.
+    #[n(8)]
     pub told: Vec<(StudyId, Event)>,
 }
 
 impl Letter {
     /// The bytes to send.
     pub fn encode(&self) -> Vec<u8> {
-        let bytes = postcard::to_extend(self, vec![FORMAT]);
-        bytes.expect("letters hold nothing that postcard cannot write")
+        encoding::encode(self, Format::NEWEST)
     }
 
     /// Reads what [`Letter::encode`] wrote.
@@ -165,15 +207,7 @@ impl Letter {
     /// # Errors
     /// What is wrong, in words.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        match bytes.split_first() {
-            Some((&FORMAT, body)) => match postcard::take_from_bytes(body) {
-                Ok((letter, [])) => Ok(letter),
-                Ok((_, rest)) => Err(format!("{} bytes too many", rest.len())),
-                Err(error) => Err(error.to_string()),
-            },
-            Some((format, _)) => Err(format!("format {format}, expected {FORMAT}")),
-            None => Err("it is empty".to_owned()),
-        }
+        encoding::decode(bytes).map_err(|error| error.to_string())
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::founding::ClusterId;
 use crate::ids::{Moment, NodeId};
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -16,16 +17,20 @@ pub fn is_voters(count: u32) -> bool {
 }
 
 /// A command of the operator about members.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum MemberOrder {
     /// So many nodes are to vote.
-    Voters(u32),
+    #[n(0)]
+    Voters(#[n(0)] u32),
     /// A node is to vote, in another one's place if need be.
-    Promoted(NodeId),
+    #[n(1)]
+    Promoted(#[n(0)] NodeId),
     /// A node is not to vote.
-    Demoted(NodeId),
+    #[n(2)]
+    Demoted(#[n(0)] NodeId),
     /// A node is gone for good, or is to leave for good.
-    Removed(NodeId),
+    #[n(3)]
+    Removed(#[n(0)] NodeId),
 }
 
 /// A node that was named.

@@ -6,9 +6,11 @@ use super::label::Label;
 use super::members::MemberOrder;
 use super::placement::Placement;
 use super::user::User;
+use crate::encoding::{self, Format};
 use crate::engine::Event;
 use crate::ids::{Moment, NodeId};
-use crate::record::{DecodeError, Entry, FORMAT};
+use crate::record::{DecodeError, Entry};
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -21,9 +23,22 @@ pub const PRIORITY: u32 = 10;
 
 /// A study of the cluster, numbered from 0 in order of submission.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Default,
+    Serialize,
+    Deserialize,
+    Encode,
+    Decode,
 )]
 #[serde(transparent)]
+#[cbor(transparent)]
 pub struct StudyId(pub u32);
 
 impl fmt::Display for StudyId {
@@ -33,96 +48,132 @@ impl fmt::Display for StudyId {
 }
 
 /// Everything that can happen to a cluster, in the past tense.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum ClusterRecord {
     /// All first voters have stored that they vote: the cluster exists.
+    #[n(0)]
     Founded {
         /// Its number.
+        #[n(0)]
         cluster: ClusterId,
         /// How many nodes are to vote.
+        #[n(1)]
         voters: u32,
         /// The cluster that it continues, if that had lost too many voters.
+        #[n(2)]
         after: Option<ClusterId>,
     },
     /// A node was seen for the first time, or under a new name.
+    #[n(1)]
     NodeNamed {
         /// The node.
+        #[n(0)]
         node: NodeId,
         /// Its name.
+        #[n(1)]
         name: String,
         /// When.
+        #[n(2)]
         at: Moment,
     },
     /// An operator has decided something about members.
-    MembersOrdered(MemberOrder),
+    #[n(2)]
+    MembersOrdered(#[n(0)] MemberOrder),
     /// Something happened to a study; its first entry is its creation.
+    #[n(3)]
     Study {
         /// Which study.
+        #[n(0)]
         study: StudyId,
         /// What.
+        #[n(1)]
         entry: Entry,
     },
     /// It was decided which nodes hold a study's data.
+    #[n(4)]
     Placed {
         /// Which study.
+        #[n(0)]
         study: StudyId,
         /// The holders of each partition.
+        #[n(1)]
         placement: Placement,
     },
     /// A study's share of the slots was set.
+    #[n(5)]
     Prioritised {
         /// Which study.
+        #[n(0)]
         study: StudyId,
         /// One of [`PRIORITIES`].
+        #[n(1)]
         priority: u32,
     },
     /// Somebody asked for a study to run, pause or end. What follows from it may take as long as
     /// the units under way; this says that it will not be forgotten.
+    #[n(6)]
     Wanted {
         /// Which study.
+        #[n(0)]
         study: StudyId,
         /// What is wanted of it.
+        #[n(1)]
         wanted: Wanted,
     },
     /// Somebody removed a study that was over: its name is free, its data of no use.
+    #[n(7)]
     Removed {
         /// Which study.
+        #[n(0)]
         study: StudyId,
     },
     /// Something for the cluster's diary.
-    Noted(DiaryEntry),
+    #[n(8)]
+    Noted(#[n(0)] DiaryEntry),
     /// Somebody may use the cluster from a browser, or may no more.
+    #[n(9)]
     UserSet {
         /// The name.
+        #[n(0)]
         name: String,
         /// `None` for no more.
+        #[n(1)]
         user: Option<User>,
     },
     /// Somebody said something of a study.
+    #[n(10)]
     Labelled {
         /// Which study.
+        #[n(0)]
         study: StudyId,
         /// All that is said of it now.
+        #[n(1)]
         label: Label,
     },
     /// The address that a study names has heard of the study, as far as so many records tell.
+    #[n(11)]
     Told {
         /// Which study.
+        #[n(0)]
         study: StudyId,
         /// How many records it had.
+        #[n(1)]
         records: u64,
     },
 }
 
 /// What users want of a study.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
 pub enum Wanted {
     /// It is to run.
     #[default]
+    #[n(0)]
     Running,
     /// It is to pause when its units are done.
+    #[n(1)]
     Paused,
     /// It is to end when its units are done.
+    #[n(2)]
     Cancelled,
 }
 
@@ -148,10 +199,9 @@ impl Wanted {
 }
 
 impl ClusterRecord {
-    /// The bytes to store: the format version, then the record in postcard.
+    /// The bytes to store: see [`crate::encoding`].
     pub fn encode(&self) -> Vec<u8> {
-        let version = FORMAT.to_le_bytes().to_vec();
-        postcard::to_extend(self, version).expect("records hold nothing that postcard cannot write")
+        encoding::encode(self, Format::NEWEST)
     }
 
     /// Reads what [`ClusterRecord::encode`] wrote.
@@ -159,19 +209,7 @@ impl ClusterRecord {
     /// # Errors
     /// A newer format, or bytes that are no record. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let malformed = |what: String| DecodeError::Malformed(what);
-        let (version, body) =
-            bytes.split_first_chunk().ok_or_else(|| malformed("too short".to_owned()))?;
-        match u16::from_le_bytes(*version) {
-            0 => return Err(malformed("format 0".to_owned())),
-            1..=FORMAT => {}
-            found => return Err(DecodeError::Newer { found }),
-        }
-        match postcard::take_from_bytes(body) {
-            Ok((record, [])) => Ok(record),
-            Ok((_, rest)) => Err(malformed(format!("{} bytes too many", rest.len()))),
-            Err(error) => Err(malformed(error.to_string())),
-        }
+        encoding::decode(bytes)
     }
 }
 

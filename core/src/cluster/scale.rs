@@ -311,5 +311,11 @@ fn creation(case: &Case) -> Creation {
         test: None,
         problem: String::new(),
     };
-    Creation { spec, manifest, document: String::new(), fingerprint: Digest::of(b"scale") }
+    Creation {
+        spec,
+        manifest,
+        document: String::new(),
+        fingerprint: Digest::of(b"scale"),
+        stated: None,
+    }
 }

@@ -4,6 +4,7 @@ use super::event::Try;
 use crate::ids::{Digest, NodeId, Seq};
 use crate::record::Entry;
 use crate::value::Config;
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 /// An output of the engine; carried out in order.
@@ -27,15 +28,19 @@ pub enum Command {
 }
 
 /// The order to start a unit.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Start {
     /// What, where, under which fence, from which state.
+    #[n(0)]
     pub attempt: Try,
     /// A living node that has the state it starts from; `None` for the untrained state.
+    #[n(1)]
     pub source: Option<NodeId>,
     /// The trial's configuration.
+    #[n(2)]
     pub config: Config,
     /// Whether the state it makes closes the epoch: such a checkpoint must survive a power loss,
     /// the others can be made again from it.
+    #[n(3)]
     pub closes_epoch: bool,
 }

@@ -58,8 +58,11 @@ impl Engine {
         let Some(trial) = self.study.trial(id) else { return };
         let Some(newest) = trial.newest() else { return };
         if self.checkpoints.locate(newest, &self.view).is_none() {
-            let target = self.newest_living(trial, None);
-            self.roll_back(id, target);
+            // With no node left nothing could run anyway, and the next one may bring the checkpoint.
+            if !self.view.is_empty() {
+                let target = self.newest_living(trial, None);
+                self.roll_back(id, target);
+            }
             self.settle(id);
         }
     }

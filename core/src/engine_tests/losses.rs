@@ -155,9 +155,12 @@ fn a_trial_without_a_living_checkpoint_starts_again() {
     // The other node died just before.
     let Record::UnitFailed { others, .. } = &records[0] else { panic!("{records:?}") };
     assert_eq!(*others, Others { stayed: 0, lost: 1 });
-    assert_eq!(records[1..], [rolled_back(0, 1, 0)]);
-    leader.tell(joined(1, 2, offer(1, [0])));
-    let again = begin(slot(1, 0), train(0, 1, 0), fence(1, 3));
+    assert_eq!(records[1..], [], "the next node may bring the checkpoint");
+    leader.persist();
+    leader.tell(joined(3, 1, offer(1, [0])));
+    let records = appended(&leader.wait(STALL_MILLIS_MAX).tell(Event::Ticked));
+    assert_eq!(records, [rolled_back(0, 1, 0)]);
+    let again = begin(slot(3, 0), train(0, 1, 0), fence(1, 3));
     assert_eq!(leader.persist(), [again]);
 }
 
@@ -222,14 +225,13 @@ const LOSSES: u64 = 16;
 
 #[test]
 fn a_unit_that_takes_its_node_down_every_time_fails_its_trial() {
-    // The checkpoint goes with the node: in between, the unit before it is done again.
+    // The node comes back with the checkpoint.
     let (mut leader, tries) = Leader::with_nodes(creation(1, 1, 2), [offer(1, [0, 1])]);
     let mut attempt = leader.advance(tries[0], 1, 0.5);
     for boot in 1..LOSSES {
         let records = appended(&leader.tell(left(1, boot)));
-        assert_eq!(records, [failed(attempt, Failure::TrainerLost), rolled_back(0, 1, 0)]);
-        let again = leader.settle(joined(1, boot + 1, offer(1, [0, 1])))[0];
-        attempt = leader.advance(again, 1, 0.5);
+        assert_eq!(records, [failed(attempt, Failure::TrainerLost)]);
+        attempt = leader.settle(joined(1, boot + 1, offer(1, [0, 1])))[0];
         assert_eq!(attempt.unit, train(0, 1, 1));
     }
     let records = appended(&leader.tell(left(1, LOSSES)));

@@ -40,7 +40,7 @@ pub(super) fn add(sum: &mut [f64], factor: f64, more: &[f64]) {
 impl Triangle {
     /// A matrix of these cells: row 0 has one, row 1 has two, and so on.
     pub(super) fn new(size: usize, cells: Vec<f64>) -> Self {
-        debug_assert_eq!(cells.len(), size * (size + 1) / 2);
+        assert_eq!(cells.len(), size * (size + 1) / 2);
         Self { size, cells }
     }
 

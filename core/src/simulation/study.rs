@@ -126,7 +126,7 @@ impl StudyPlan {
         let fingerprint = Digest::of(name.as_bytes());
         let validation = blob("validation");
         let manifest = Manifest { partitions, validation, test: None, problem: String::new() };
-        Creation { spec, manifest, document: String::new(), fingerprint }
+        Creation { spec, manifest, document: String::new(), fingerprint, stated: None }
     }
 }
 

@@ -2,6 +2,7 @@
 //! numbers from 0 to 1 and nothing else.
 
 use crate::value::Value;
+use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -11,45 +12,60 @@ pub const CHOICES_MAX: u64 = 4096;
 pub const POINTS_MAX: u64 = 1 << 16;
 
 /// The values one parameter may take.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Domain {
     /// One of these values, none of which is nearer to one than to another.
-    Choice(Vec<Value>),
+    #[n(0)]
+    Choice(#[n(0)] Vec<Value>),
     /// One of these values, from the least to the greatest.
-    Ordered(Vec<Value>),
+    #[n(1)]
+    Ordered(#[n(0)] Vec<Value>),
     /// Whole numbers from `low` to `high`, both included.
+    #[n(2)]
     Int {
         /// Smallest value.
+        #[n(0)]
         low: i64,
         /// Largest value.
+        #[n(1)]
         high: i64,
         /// How they are spread.
+        #[n(2)]
         scale: Scale,
         /// How many points a grid takes; all of them when absent.
+        #[n(3)]
         points: Option<u32>,
     },
     /// Real numbers from `low` to `high`.
+    #[n(3)]
     Float {
         /// Lower end.
+        #[n(0)]
         low: f64,
         /// Upper end.
+        #[n(1)]
         high: f64,
         /// How they are spread.
+        #[n(2)]
         scale: Scale,
         /// How many points a grid takes; a grid over a range without steps needs it.
+        #[n(3)]
         points: Option<u32>,
     },
 }
 
 /// How numbers are spread over a range.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Scale {
     /// Evenly.
+    #[n(0)]
     Linear,
     /// So that their logarithms are spread evenly.
+    #[n(1)]
     Log,
     /// Only `low`, `low` + step, `low` + 2 steps, and so on.
-    Step(f64),
+    #[n(2)]
+    Step(#[n(0)] f64),
 }
 
 /// What is wrong with a domain.

@@ -17,7 +17,8 @@ use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
 use tower_service::Service as _;
 
-use super::{BODY_BYTES_MAX, Limits, PROTOCOL, PROTOCOL_HEADER};
+use super::{BODY_BYTES_MAX, Limits};
+use crate::protocol::{Protocols, negotiate};
 
 /// How large the head of a request may be, in bytes, and how many headers it may have.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
@@ -34,22 +35,20 @@ pub(super) fn with_protocol(router: Router) -> Router {
 const METRICS: &str = "/metrics";
 
 async fn check_protocol(request: Request, next: Next) -> Response {
-    let spoken = request.headers().get(PROTOCOL_HEADER).map(HeaderValue::as_bytes);
-    let mut answer = match spoken {
-        _ if request.uri().path() == METRICS => next.run(request).await,
-        Some(spoken) if spoken == PROTOCOL.as_bytes() => next.run(request).await,
-        Some(other) => other_protocol(&format!("protocol {}", other.escape_ascii())),
-        None => other_protocol("no protocol version"),
+    let mut answer = match negotiate(request.headers()) {
+        Err(spoken) if request.uri().path() != METRICS => other_protocol(&spoken),
+        _ => next.run(request).await,
     };
-    answer.headers_mut().insert(PROTOCOL_HEADER, HeaderValue::from_static(PROTOCOL));
+    for (name, version) in Protocols::own().headers() {
+        answer.headers_mut().insert(name, HeaderValue::from(version));
+    }
     answer
 }
 
 fn other_protocol(spoken: &str) -> Response {
-    let words = format!(
-        "the request names {spoken}, this node speaks protocol {PROTOCOL}: \
-         all nodes and clients of a cluster need the same version"
-    );
+    let own = Protocols::own();
+    let words =
+        format!("the request names {spoken}, this node speaks {own}: upgrade the older of the two");
     let body = axum::Json(serde_json::json!({ "error": words }));
     (StatusCode::UPGRADE_REQUIRED, body).into_response()
 }

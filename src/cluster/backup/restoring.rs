@@ -106,15 +106,18 @@ impl Restoring<'_> {
         if name != ABOUT {
             return Err(self.damaged("it is no backup of a cluster"));
         }
-        let about: About = serde_json::from_slice(&self.small(entry)?)
-            .map_err(|error| self.damaged(&format!("{ABOUT}: {error}")))?;
-        if about.format > FORMAT {
-            let (path, wallaby) = (self.path.display(), about.wallaby);
+        let damaged = |error| self.damaged(&format!("{ABOUT}: {error}"));
+        let about: serde_json::Value =
+            serde_json::from_slice(&self.small(entry)?).map_err(damaged)?;
+        // Before its other fields, which a newer format may have changed.
+        if let Some(found) = about["format"].as_u64().filter(|found| *found > u64::from(FORMAT)) {
             return Err(Error::Usage(format!(
-                "{path} was made by wallaby {wallaby}, expected this version or an older one"
+                "{} has backup format {found}, expected at most {FORMAT}: it was written by a newer \
+                 wallaby, use that version",
+                self.path.display()
             )));
         }
-        Ok(about)
+        serde_json::from_value(about).map_err(damaged)
     }
 
     fn small(&self, mut entry: Entry<'_, impl Read>) -> Result<Vec<u8>, Error> {

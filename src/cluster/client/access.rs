@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use wallaby_actors::exchange::file_body;
 use wallaby_links::peers::{Answer, LinkError, Peers};
-use wallaby_links::port::{PROTOCOL, PROTOCOL_HEADER};
+use wallaby_links::protocol::{OLDEST_HEADER, Protocols, negotiate};
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
@@ -183,16 +183,13 @@ async fn ask(
         let words = words(&body);
         return Err(LinkError::Refused { address, status: parts.status, words });
     }
-    match parts.headers.get(PROTOCOL_HEADER) {
-        Some(protocol) if protocol.as_bytes() == PROTOCOL.as_bytes() => {
-            Ok(Answer { status: parts.status, headers: parts.headers, body: body.into() })
-        }
-        Some(protocol) => {
-            let theirs = protocol.as_bytes().escape_ascii();
-            let words = format!("it speaks protocol {theirs}, this program protocol {PROTOCOL}");
+    match negotiate(&parts.headers) {
+        Ok(_) => Ok(Answer { status: parts.status, headers: parts.headers, body: body.into() }),
+        Err(theirs) if parts.headers.contains_key(OLDEST_HEADER) => {
+            let words = format!("it speaks {theirs}, this program {}", Protocols::own());
             Err(LinkError::OtherProtocol { address, words })
         }
-        None => Err(LinkError::OtherProtocol { address, words: "it is no node".to_owned() }),
+        Err(_) => Err(LinkError::OtherProtocol { address, words: "it is no node".to_owned() }),
     }
 }
 

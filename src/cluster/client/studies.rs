@@ -10,16 +10,19 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::time::Duration;
+use wallaby_actors::cluster::api_types::Hello;
 use wallaby_actors::cluster::api_types::{
     BLOB_FROM_HEADER, Created, Holder, LogPart, PlanAnswer, PlanRequest, PriorityBody, RunningInfo,
     StudyInfo, WebhookTold,
 };
 use wallaby_core::cluster::label::LabelChange;
+use wallaby_core::encoding::{Versioned, encode};
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, Entry};
 use wallaby_core::spec::Budget;
 use wallaby_core::value::Config;
 use wallaby_links::peers::LinkError;
+use wallaby_links::protocol::{Protocols, format_of};
 
 /// How long a transfer may stand still.
 pub(super) const IDLE: Duration = Duration::from_secs(20);
@@ -97,12 +100,18 @@ impl Client {
     ) -> Result<Created, ClusterError> {
         let priority = priority.map(|priority| format!("&priority={priority}"));
         let path = format!("/v1/studies?name={}{}", segment(name), priority.unwrap_or_default());
-        let body = postcard::to_stdvec(creation).expect("a creation has a length for all it holds");
+        let body = self.body(creation).await?;
         let (tells, wait) = (status_of(name), ORDER_WAIT);
         let (method, tells) = (Method::POST, Some(tells.as_str()));
         let question = Question { method, path: &path, body: body.into(), wait, tells };
         let (address, answer) = self.ask(question).await?;
         decode(&address, &answer.body)
+    }
+
+    /// A request body that every node of the cluster can decode.
+    async fn body(&self, value: &impl Versioned) -> Result<Vec<u8>, ClusterError> {
+        let hello: Hello = self.get("/v1/hello").await?;
+        Ok(encode(value, format_of(hello.protocol.min(Protocols::own().newest))))
     }
 
     /// All studies.
@@ -155,7 +164,9 @@ impl Client {
         from: u64,
         wait: Duration,
     ) -> Result<Vec<Entry>, ClusterError> {
-        let path = of(name, &format!("/records?from={from}&wait={}", wait.as_millis()));
+        let format = format_of(Protocols::own().newest) as u16;
+        let path =
+            of(name, &format!("/records?from={from}&wait={}&format={format}", wait.as_millis()));
         let wait = ANSWER_WAIT + wait;
         let (method, body) = (Method::GET, Bytes::new());
         let question = Question { method, path: &path, body, wait, tells: None };
@@ -193,7 +204,7 @@ impl Client {
     /// # Errors
     /// No answer, no such study, or one that was cancelled.
     pub(crate) async fn enqueue(&self, name: &str, config: &Config) -> Result<(), ClusterError> {
-        let body = postcard::to_stdvec(config).expect("a configuration has a binary form");
+        let body = self.body(config).await?;
         self.order(Method::POST, &of(name, "/trials"), body.into(), &status_of(name)).await
     }
 

@@ -31,9 +31,6 @@ pub(super) fn of(field: &Field<'_>, numbered: bool, report: &mut Report) -> Opti
 
 /// The name of this host, if the system tells it.
 pub(crate) fn host() -> Option<String> {
-    let told = ["/proc/sys/kernel/hostname", "/etc/hostname"];
-    let told = told.iter().filter_map(|path| std::fs::read_to_string(path).ok());
-    let told =
-        told.chain(["HOSTNAME", "COMPUTERNAME"].iter().filter_map(|v| std::env::var(v).ok()));
-    told.map(|name| name.trim().to_owned()).find(|name| !name.is_empty())
+    let name = rustix::system::uname().nodename().to_str().ok()?.to_owned();
+    (!name.is_empty()).then_some(name)
 }

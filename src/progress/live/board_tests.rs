@@ -13,7 +13,7 @@ fn creation() -> Creation {
     let spec = Spec::new("test", Space::default(), 4, 2);
     let manifest =
         Manifest { partitions: vec![blob], validation: blob, test: None, problem: String::new() };
-    Creation { spec, manifest, document: String::new(), fingerprint: Digest([0; 32]) }
+    Creation { spec, manifest, document: String::new(), fingerprint: Digest([0; 32]), stated: None }
 }
 
 fn unit(trial: u32, step: Step) -> Unit {

@@ -1,16 +1,16 @@
 //! Families on a graphics card, beside the processor. Software that behaves like a card will do.
 
 use crate::{Device, DeviceKind, Devices, Registry, canary, conformance, synthetic, testing};
+use std::io::Write;
 use wallaby_core::value::Value;
 use wallaby_data::ImageSize;
 
 /// A card, or nothing where there is none, unless software is to stand in for it.
-#[allow(clippy::print_stderr, reason = "the test runner shows it with --nocapture")]
 fn card() -> Option<Device> {
     match Devices::open(Some(DeviceKind::Wgpu)) {
         Ok(devices) => Some(devices.first().clone()),
         Err(why) if std::env::var_os("WALLABY_SOFTWARE_CARDS").is_none() => {
-            eprintln!("not tested: {why}");
+            let _ = writeln!(std::io::stderr(), "SKIPPED: training on a GPU: {why}");
             None
         }
         Err(why) => panic!("{why}"),

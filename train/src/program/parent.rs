@@ -133,7 +133,8 @@ impl Parent {
             ancillary.push(SendAncillaryMessage::ScmRights(&files));
         }
         let parts = [IoSlice::new(&order)];
-        let sent = sendmsg(wire.get_ref(), &parts, &mut ancillary, SendFlags::NOSIGNAL)?;
+        // Rust programs ignore SIGPIPE, so a closed socket is an error on every platform.
+        let sent = sendmsg(wire.get_ref(), &parts, &mut ancillary, SendFlags::empty())?;
         wire.get_mut().write_all(&order[sent..])?;
         let mut line = String::new();
         wire.read_line(&mut line)?;

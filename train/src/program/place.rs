@@ -267,8 +267,8 @@ mod tests {
         assert_eq!(place.made().unwrap(), None);
         symlink(&secret, place.wanted()).unwrap();
         assert!(place.made().is_err());
-        let mode = Mode::from_raw_mode(0o600);
-        rustix::fs::mknodat(CWD, place.wanted(), FileType::Fifo, mode, 0).unwrap();
+        let fifo = std::process::Command::new("mkfifo").arg(place.wanted()).status();
+        assert!(fifo.unwrap().success());
         assert!(place.made().is_err(), "nobody waits for a writer");
         fs::write(place.wanted(), "state").unwrap();
         assert_eq!(place.made().unwrap().as_deref(), Some(&b"state"[..]));

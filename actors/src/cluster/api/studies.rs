@@ -22,9 +22,11 @@ use tokio::task::JoinSet;
 use wallaby_core::cluster::{
     Cause, Listed, Moved, PRIORITIES, PRIORITY, StudyId, want_of_majority,
 };
+use wallaby_core::encoding::{Format, decode, encode};
 use wallaby_core::engine::{Event, Try};
 use wallaby_core::ids::{Digest, Moment, NodeId, Stamp};
 use wallaby_core::record::{Conclusion, Creation, Pause};
+use wallaby_core::record::{DecodeError, Entry};
 use wallaby_core::spec::{Budget, Spec, SpecError};
 use wallaby_core::study::Phase;
 use wallaby_core::value::Config;
@@ -181,6 +183,19 @@ pub(super) struct Reading {
     from: u64,
     #[serde(default)]
     wait: u64,
+    /// The newest record format that it reads. In the query, because proxies drop headers.
+    #[serde(default)]
+    format: u16,
+}
+
+impl Reading {
+    /// An entry of the history in the reader's format.
+    fn convert(&self, entry: &[u8]) -> Vec<u8> {
+        match Format::at_most(self.format) {
+            Format::NEWEST => entry.to_vec(),
+            older => encode(&Entry::decode(entry).expect("the history encoded it"), older),
+        }
+    }
 }
 
 pub(super) async fn records(
@@ -202,7 +217,7 @@ pub(super) async fn records(
             break entries;
         }
     };
-    let entries: Vec<&[u8]> = entries.iter().map(|entry| &**entry).collect();
+    let entries: Vec<Vec<u8>> = entries.iter().map(|entry| reading.convert(entry)).collect();
     let body = postcard::to_stdvec(&entries).expect("bytes have a binary form");
     Ok(body.into_response())
 }
@@ -210,11 +225,12 @@ pub(super) async fn records(
 pub(super) async fn creation(
     State(context): State<ApiContext>,
     Path(id): Path<u32>,
+    Query(reading): Query<Reading>,
 ) -> Result<Response, Refusal> {
     let none = || Refusal::new(StatusCode::NOT_FOUND, "this node does not know the study");
     let voter = context.voter().ok_or_else(none)?;
     let first = voter.history.entries(StudyId(id), 0, 1).into_iter().next().ok_or_else(none)?;
-    Ok(first.to_vec().into_response())
+    Ok(reading.convert(&first).into_response())
 }
 
 pub(super) async fn running(
@@ -292,11 +308,11 @@ pub(super) async fn enqueue(
     asker: Asker,
     body: Bytes,
 ) -> Result<Response, Refusal> {
-    let refused = |error: postcard::Error| {
+    let refused = |error: DecodeError| {
         let error = format!("{error}, expected a configuration");
         Refusal::new(StatusCode::BAD_REQUEST, error)
     };
-    let config: Config = postcard::from_bytes(&body).map_err(refused)?;
+    let config: Config = decode(&body).map_err(refused)?;
     let study = study_named(&context, &name)?;
     tell(&context, study, Event::ConfigWanted(config), asker, cancelled(&name)).await
 }
@@ -389,7 +405,7 @@ pub(super) async fn submit(
 ) -> Result<Response, Refusal> {
     let bad = |error: String| Refusal::new(StatusCode::BAD_REQUEST, error);
     let mut creation: Creation =
-        postcard::from_bytes(&body).map_err(|error| bad(format!("not a study: {error}")))?;
+        decode(&body).map_err(|error| bad(format!("not a study: {error}")))?;
     if let Some(name) = submission.name {
         creation.spec.name = name;
     }

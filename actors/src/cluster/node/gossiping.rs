@@ -1,10 +1,11 @@
 //! Gossip at work: keeps the directory, the sessions and the leader up to date, and tells others
 //! what this node does.
 
-use super::super::api_types::{Hello, PROTOCOL};
+use super::super::api_types::Hello;
 use super::super::sessions::{SessionChange, Sessions};
 use super::ClusterNodeError;
 use crate::blobs::BlobStore;
+use crate::directory::protocols_of;
 use crate::directory::{Directory, keys};
 use crate::lead::Lead;
 use crate::scheduler::SchedulerMsg;
@@ -19,6 +20,7 @@ use wallaby_core::cluster::Life;
 use wallaby_core::ids::NodeId;
 use wallaby_links::gossip::{Change, Gossip, Member};
 use wallaby_links::peers::{LinkError, Peers};
+use wallaby_links::protocol::Protocols;
 
 /// How long a node whose session has ended may take to answer before gossip is to decide.
 const PROBE: Duration = Duration::from_millis(500);
@@ -162,7 +164,8 @@ async fn follow(
             tracing::warn!(
                 node,
                 address,
-                "refused a node: it speaks protocol {protocol}, expected {PROTOCOL}"
+                "refused a node: it speaks {protocol}, expected {}",
+                Protocols::own()
             );
             continue;
         }
@@ -242,10 +245,9 @@ impl Namesakes {
     }
 }
 
-/// The protocol of a node, if it is not ours.
-fn other_protocol(member: &Member) -> Option<&str> {
-    let protocol = member.values.get(keys::PROTOCOL)?;
-    (protocol.parse() != Ok(PROTOCOL)).then_some(protocol)
+/// The protocol versions of a node, if it has none in common with this one.
+fn other_protocol(member: &Member) -> Option<Protocols> {
+    protocols_of(member).filter(|theirs| Protocols::own().agree(*theirs).is_none())
 }
 
 /// A session that ends may mean that the process is dead: whoever refuses connections is.

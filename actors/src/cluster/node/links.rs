@@ -6,7 +6,6 @@ use super::seeds::{Asker, Seeds};
 use super::{ClusterNodeArgs, ClusterNodeError, died};
 use crate::blobs::BlobStore;
 use crate::cluster::api::{self, ApiContext};
-use crate::cluster::api_types::PROTOCOL;
 use crate::cluster::identity::Identity;
 use crate::cluster::post::Post;
 use crate::cluster::sessions::{Sessions, SessionsArgs};
@@ -17,9 +16,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use wallaby_core::cluster::{Letter, Life};
+use wallaby_core::encoding::encode;
 use wallaby_links::gossip::{Gossip, GossipArgs};
 use wallaby_links::peers::Peers;
 use wallaby_links::port::Port;
+use wallaby_links::protocol::Protocols;
 use wallaby_links::tls;
 
 /// How many letters may wait for their actor.
@@ -91,7 +92,8 @@ impl Links {
         });
         let sessions = Arc::new(sessions.await?);
         let (inbox, letters) = mpsc::channel(INBOX_MAX);
-        let mail = Arc::new(Letters(Post::start(&me, inbox).await.map_err(died)?));
+        let mail =
+            Arc::new(Letters(Post::start(&me, inbox).await.map_err(died)?, directory.clone()));
         let (lead, led) = watch::channel(Lead::default());
         let (found_dead, deaths) = mpsc::channel(DEATHS_MAX);
         let looks = (life, id, peers.clone(), led);
@@ -131,7 +133,8 @@ fn gossip(
         (keys::PID.to_owned(), std::process::id().to_string()),
         (keys::SLOTS.to_owned(), args.slots.to_string()),
         (keys::VERSION.to_owned(), args.version.clone()),
-        (keys::PROTOCOL.to_owned(), PROTOCOL.to_string()),
+        (keys::PROTOCOL.to_owned(), Protocols::own().oldest.to_string()),
+        (keys::PROTOCOL_NEWEST.to_owned(), Protocols::own().newest.to_string()),
         (keys::NUMERICS.to_owned(), args.numerics.to_string()),
         (keys::MEMORY.to_owned(), args.memory.shares().memory.to_string()),
     ]);
@@ -158,11 +161,11 @@ fn gossip(
 }
 
 /// Letters over the post.
-struct Letters(Post);
+struct Letters(Post, Directory);
 
 impl Mail for Letters {
     fn send(&self, to: &Life, letter: &Letter) -> bool {
-        let sent = self.0.send(&to.to_string(), letter.encode());
+        let sent = self.0.send(&to.to_string(), encode(letter, self.1.message_format(to)));
         if let Err(error) = &sent {
             tracing::debug!(%to, %error, "a letter was not sent");
         }

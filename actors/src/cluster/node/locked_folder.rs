@@ -2,6 +2,7 @@
 
 use super::ClusterNodeError;
 use crate::cluster::identity::{Identity, IdentityError};
+use crate::journal::format1;
 use crate::private;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -57,7 +58,12 @@ impl LockedFolder {
         let open = private::options().truncate(false).open(&path);
         let lock = open.map_err(fail)?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path: folder.to_owned(), number, _lock: lock }),
+            Ok(()) => {
+                if let Some(original) = format1::migrate_node(folder)? {
+                    tracing::info!(original = %original.display(), "migrated from format 1");
+                }
+                Ok(Self { path: folder.to_owned(), number, _lock: lock })
+            }
             Err(TryLockError::WouldBlock) => {
                 Err(ClusterNodeError::InUse { path: folder.to_owned() })
             }

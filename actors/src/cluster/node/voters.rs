@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use wallaby_core::cluster::{Belonging, ClusterId, ClusterRecord, Polls, Seen, VoterChange};
+use wallaby_core::encoding::encode;
 use wallaby_core::ids::NodeId;
 
 /// How often a leader looks whether the voters are those that should vote.
@@ -122,9 +123,9 @@ impl Voters {
         if !founded && now.voters.len() == wanted as usize && journal.is_settled() {
             let (cluster, after) = (self.args.cluster, None);
             let record = ClusterRecord::Founded { cluster, voters: wanted, after };
-            let term = now.term;
+            let (term, record) = (now.term, encode(&record, self.args.directory.record_format()));
             return Some(tokio::spawn(async move {
-                match journal.append_in(term, vec![record.encode()]).await {
+                match journal.append_in(term, vec![record]).await {
                     Ok(_) => tracing::info!(voters = wanted, "the cluster is founded"),
                     Err(error) => tracing::warn!(%error, "the cluster cannot be founded yet"),
                 }

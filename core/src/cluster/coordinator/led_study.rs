@@ -86,13 +86,18 @@ impl LedStudy {
         let over = |engine: &Engine| {
             matches!(engine.study().phase, Phase::Ended(_)) && engine.is_at_rest()
         };
-        if matches!(&self.state, State::Live(engine) if over(engine))
-            && let State::Live(engine) = std::mem::replace(&mut self.state, State::Moving)
-        {
-            self.state = State::Still(Box::new(engine.into_study()));
-            return true;
+        let is_over = self.engine().is_some_and(over);
+        if is_over {
+            self.drop_engine();
         }
-        false
+        is_over
+    }
+
+    pub(super) fn drop_engine(&mut self) {
+        self.state = match std::mem::replace(&mut self.state, State::Moving) {
+            State::Live(engine) => State::Still(Box::new(engine.into_study())),
+            state => state,
+        };
     }
 
     pub(super) fn engine(&self) -> Option<&Engine> {

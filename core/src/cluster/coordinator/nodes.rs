@@ -19,6 +19,10 @@ impl Coordinator {
         if known_boot.is_some_and(|known| known < boot) {
             self.copies.forget_node(node);
         }
+        // Studies of its former class will not hear of its new life, so they are told of the end.
+        if let Some(former) = self.hosts.get(node).filter(|host| host.numerics != numerics) {
+            self.node_left(node, former.boot);
+        }
         self.garbage.meet(node, boot);
         self.end_earlier_lives(node, boot, &name);
         // One that leaves may have been removed meanwhile.

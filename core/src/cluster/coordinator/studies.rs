@@ -70,6 +70,13 @@ impl Studies {
         Some(study)
     }
 
+    /// Takes out a live study, without its engine, to be led again.
+    pub(super) fn take_live(&mut self, id: StudyId) -> Option<LedStudy> {
+        let mut study = self.all.remove(&self.live.take(&id)?)?;
+        study.drop_engine();
+        Some(study)
+    }
+
     pub(super) fn get(&self, id: StudyId) -> Option<&LedStudy> {
         self.all.get(&id)
     }

@@ -1,6 +1,7 @@
 //! A coordinator among simulated nodes that compute at once or die: what it promises.
 
 mod causes;
+mod classes;
 mod copies;
 mod found;
 mod notes;
@@ -21,6 +22,7 @@ use std::collections::BTreeMap;
 struct Fake {
     boot: u64,
     alive: bool,
+    class: Option<Digest>,
     blobs: BTreeSet<Digest>,
     orders: Vec<(StudyId, crate::engine::Start)>,
 }
@@ -94,7 +96,7 @@ impl World {
             boot: node.boot,
             name: format!("node{}", id.0),
             slots: 1,
-            numerics: CLASS,
+            numerics: node.class.unwrap_or(CLASS),
             room,
             held: node.blobs.iter().map(|blob| (*blob, Stamp(0))).collect(),
             draining: false,

@@ -181,7 +181,13 @@ fn creation() -> Creation {
     let spec = Spec::new("nonsense", Space::default(), 1, 1);
     let (partitions, validation) = (vec![blob("partition")], blob("validation"));
     let manifest = Manifest { partitions, validation, test: None, problem: String::new() };
-    Creation { spec, manifest, document: String::new(), fingerprint: Digest::of(b"nonsense") }
+    Creation {
+        spec,
+        manifest,
+        document: String::new(),
+        fingerprint: Digest::of(b"nonsense"),
+        stated: None,
+    }
 }
 
 /// A study whose model has a list of a list of a list …

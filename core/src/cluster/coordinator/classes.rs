@@ -1,0 +1,72 @@
+//! Moves a study to another numerics class when no node of its own class is left.
+//!
+//! The study gets a new engine and a new term. That term's `TermBegan` record names the new class,
+//! so the journal says which class computed each unit.
+
+use super::Coordinator;
+use super::led_study::LedStudy;
+use crate::cluster::record::{ClusterRecord, StudyId};
+use crate::ids::{Digest, Moment};
+use std::collections::BTreeMap;
+
+/// How long a study waits for a node of its class that may only be restarting.
+pub(in crate::cluster) const CLASS_WAIT_MILLIS: u64 = 30_000;
+
+impl Coordinator {
+    pub(super) fn review_classes(&mut self) {
+        let waits = std::mem::take(&mut self.class_waits);
+        let stranded = self.studies.live().filter(|(_, study)| self.is_stranded(study));
+        for id in stranded.map(|(id, _)| id).collect::<Vec<_>>() {
+            let until = waits.get(&id).copied().unwrap_or(Moment(self.now.0 + CLASS_WAIT_MILLIS));
+            let is_due = until <= self.now || self.all_members_stay();
+            match self.largest_class() {
+                Some(class) if is_due && self.can_change_class(id) => self.change_class(id, class),
+                Some(_) => _ = self.class_waits.insert(id, until),
+                None => {}
+            }
+        }
+    }
+
+    /// When a study stops waiting for its class.
+    pub(super) fn next_class_review(&self) -> Option<Moment> {
+        self.class_waits.values().copied().filter(|until| *until > self.now).min()
+    }
+
+    fn is_stranded(&self, study: &LedStudy) -> bool {
+        self.hosts.iter().all(|(_, host)| host.draining || host.numerics != study.class())
+    }
+
+    /// Whether there is no node to wait for, as in a local run.
+    fn all_members_stay(&self) -> bool {
+        self.names.keys().all(|node| self.hosts.get(*node).is_some_and(|host| !host.draining))
+    }
+
+    /// The class with the most slots.
+    fn largest_class(&self) -> Option<Digest> {
+        let mut slots: BTreeMap<Digest, u32> = BTreeMap::new();
+        for (_, host) in self.hosts.iter().filter(|(_, host)| !host.draining) {
+            *slots.entry(host.numerics).or_default() += host.slots;
+        }
+        slots.into_iter().max_by_key(|(_, slots)| *slots).map(|(class, _)| class)
+    }
+
+    /// Its engine has nothing in flight, and it does not depend on an absent node for its data.
+    fn can_change_class(&self, id: StudyId) -> bool {
+        let Some(study) = self.studies.get(id) else { return false };
+        let is_its = |record: &ClusterRecord| matches!(record, ClusterRecord::Study { study, .. } if *study == id);
+        let has_data = || study.data().all(|blob| self.hosts.holders(blob).next().is_some());
+        study.engine().is_some_and(|engine| engine.running_len() == 0)
+            && !self.decided.iter().any(is_its)
+            && self.pending.iter().all(|(_, studies)| !studies.contains_key(&id))
+            && (self.all_members_stay() || has_data())
+    }
+
+    fn change_class(&mut self, id: StudyId, class: Digest) {
+        let Some(study) = self.studies.take_live(id) else { return };
+        let wanted = study.wanted;
+        self.lead_in(class, id, study);
+        self.want(id, wanted);
+        self.review_placements();
+        self.copies.ask_for_review(self.now);
+    }
+}

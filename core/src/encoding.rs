@@ -1,0 +1,184 @@
+//! The binary encoding of records, node messages, requests and order files.
+//!
+//! Format 3 is CBOR (`minicbor`). Every field and variant has a permanent index, `#[n(…)]`. Readers
+//! skip unknown fields and read absent ones as `None`, so an added optional field needs no
+//! migration. Any other change needs a new format: see `docs/compatibility.md`. Do not use
+//! `#[cbor(flat)]`: its unit variants cannot gain fields.
+
+mod format2;
+mod layouts;
+
+use crate::cluster::{ClusterRecord, Letter, StudyId};
+use crate::engine::{Event, Try};
+use crate::record::{Creation, DecodeError, Entry};
+use crate::unit::Metrics;
+use crate::value::Config;
+use format2::Layout;
+use minicbor::encode::{self, Write};
+use minicbor::{Decode, Decoder, Encode, Encoder};
+
+/// A format that this build reads and writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Format {
+    /// Untagged postcard. Written only for peers that speak nothing newer.
+    V2 = 2,
+    /// Tagged CBOR.
+    V3 = 3,
+}
+
+impl Format {
+    /// The format of everything new.
+    pub const NEWEST: Self = Self::V3;
+
+    /// The newest format that a reader of formats up to `number` understands.
+    pub fn at_most(number: u16) -> Self {
+        if number >= Self::V3 as u16 { Self::V3 } else { Self::V2 }
+    }
+}
+
+/// How an encoded value announces its format.
+#[derive(Debug, Clone, Copy)]
+pub enum Prefix {
+    /// The format number, as two little-endian bytes.
+    Record,
+    /// One byte: the format number plus one.
+    Message,
+    /// Nothing in format 2; from format 3 on, the CBOR magic number, then as [`Prefix::Record`].
+    Magic,
+}
+
+/// The self-described CBOR tag (RFC 8949, section 3.4.6). In format 2 these bytes would start a
+/// length or an index of about two million or more, which no valid value starts with.
+const MAGIC: [u8; 3] = [0xd9, 0xd9, 0xf7];
+
+impl Prefix {
+    fn write(self, format: Format) -> Vec<u8> {
+        let number = (format as u16).to_le_bytes();
+        let mut bytes = Vec::with_capacity(128);
+        match (self, format) {
+            (Self::Record, _) => bytes.extend(number),
+            (Self::Message, _) => bytes.push(format as u8 + 1),
+            (Self::Magic, Format::V2) => {}
+            (Self::Magic, _) => bytes.extend(MAGIC.iter().chain(&number)),
+        }
+        bytes
+    }
+
+    fn split(self, bytes: &[u8]) -> Option<(u16, &[u8])> {
+        match self {
+            Self::Record => {
+                let (number, body) = bytes.split_first_chunk()?;
+                Some((u16::from_le_bytes(*number), body))
+            }
+            Self::Message => {
+                let (number, body) = bytes.split_first()?;
+                Some((number.saturating_sub(1).into(), body))
+            }
+            Self::Magic => match bytes.strip_prefix(&MAGIC) {
+                Some(rest) => Self::Record.split(rest),
+                None => Some((Format::V2 as u16, bytes)),
+            },
+        }
+    }
+}
+
+/// A type that is stored or sent on its own.
+pub trait Versioned: Encode<()> + for<'a> Decode<'a, ()> {
+    /// How it announces its format.
+    const PREFIX: Prefix;
+    /// Its layout in format 2.
+    #[doc(hidden)]
+    const FORMAT_2: &'static Layout;
+}
+
+macro_rules! versioned {
+    ($($type:ty: $prefix:ident, $layout:ident;)*) => {$(
+        impl Versioned for $type {
+            const PREFIX: Prefix = Prefix::$prefix;
+            const FORMAT_2: &'static Layout = &layouts::$layout;
+        }
+    )*};
+}
+
+versioned! {
+    Entry: Record, ENTRY;
+    ClusterRecord: Record, CLUSTER_RECORD;
+    Letter: Message, LETTER;
+    Creation: Magic, CREATION;
+    Config: Magic, CONFIG;
+    Event: Magic, EVENT;
+    (StudyId, Try): Magic, UNIT_NOTE;
+}
+
+/// Encodes `value` for a reader of `format`. Optional fields that the format lacks are dropped. A
+/// variant that it lacks is written in the newest format, which that reader reports as newer.
+pub fn encode<T: Versioned>(value: &T, format: Format) -> Vec<u8> {
+    let mut bytes = T::PREFIX.write(Format::NEWEST);
+    let body = bytes.len();
+    minicbor::encode(value, &mut bytes).expect("writing to memory cannot fail");
+    match format {
+        Format::V3 => bytes,
+        Format::V2 => {
+            let older = format2::from_cbor(T::FORMAT_2, &bytes[body..], T::PREFIX.write(format));
+            older.unwrap_or(bytes)
+        }
+    }
+}
+
+/// The format of an encoded `T`, and the bytes after its prefix.
+///
+/// # Errors
+/// A newer format, or no valid prefix.
+pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError> {
+    match T::PREFIX.split(bytes).ok_or_else(|| malformed("too short"))? {
+        (found @ (0 | 1), _) => Err(malformed(format!("format {found}"))),
+        (2, body) => Ok((Format::V2, body)),
+        (3, body) => Ok((Format::V3, body)),
+        (found, _) => Err(DecodeError::Newer { found }),
+    }
+}
+
+/// Decodes what [`encode()`] wrote, in any format.
+///
+/// # Errors
+/// A newer format, or malformed bytes. Never panics.
+pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
+    match split::<T>(bytes)? {
+        (Format::V2, body) => from_cbor(&format2::to_cbor(T::FORMAT_2, body).map_err(malformed)?),
+        (Format::V3, body) => from_cbor(body),
+    }
+}
+
+fn from_cbor<T: Versioned>(body: &[u8]) -> Result<T, DecodeError> {
+    let mut decoder = Decoder::new(body);
+    let value = decoder.decode().map_err(malformed)?;
+    match body.len() - decoder.position() {
+        0 => Ok(value),
+        rest => Err(malformed(format!("{rest} bytes too many"))),
+    }
+}
+
+fn malformed(why: impl ToString) -> DecodeError {
+    DecodeError::Malformed(why.to_string())
+}
+
+/// Writes each metric in single precision where that is exact, as it is for row counts.
+pub(crate) fn compact_metrics<C, W: Write>(
+    metrics: &Metrics,
+    encoder: &mut Encoder<W>,
+    _: &mut C,
+) -> Result<(), encode::Error<W::Error>> {
+    encoder.map(metrics.len() as u64)?;
+    for (name, &value) in metrics {
+        let single = value as f32;
+        match f64::from(single) == value {
+            true => encoder.str(name)?.f32(single)?,
+            false => encoder.str(name)?.f64(value)?,
+        };
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[path = "encoding_tests.rs"]
+mod tests;

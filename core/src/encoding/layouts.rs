@@ -1,0 +1,176 @@
+//! The types of format 2, exactly as released. Frozen: stored studies depend on every line.
+
+use super::format2::Layout::{
+    self, Bool, Digest, Enum, Float, Int, List, Map, Optional, Struct, Text, Uint, Value,
+};
+
+const NO_FIELDS: &[Layout] = &[];
+
+pub(super) const VALUE: Layout = Enum(&[&[Bool], &[Int], &[Float], &[Text], &[List(&Value)]]);
+pub(super) const CONFIG: Layout = Map(&Text, &Value);
+
+const SCALE: Layout = Enum(&[&[], &[], &[Float]]);
+const DOMAIN: Layout = Enum(&[
+    &[List(&Value)],                         // Choice
+    &[List(&Value)],                         // Ordered
+    &[Int, Int, SCALE, Optional(&Uint)],     // Int
+    &[Float, Float, SCALE, Optional(&Uint)], // Float
+]);
+const CONDITION: Layout = Struct(&[Text, List(&Value)]);
+const SPACE: Layout = Struct(&[Map(&Text, &DOMAIN), Map(&Text, &List(&CONDITION)), List(&Text)]);
+const POLICY: Layout = Enum(&[
+    &[],                                  // None
+    &[Uint, Uint],                        // Median
+    &[Uint, Uint, Uint],                  // Halving
+    &[Uint, Uint, Uint],                  // Hyperband
+    &[Uint, Uint],                        // Asha
+    &[Uint, Uint, Enum(&[NO_FIELDS; 2])], // Population
+]);
+const SEARCH: Layout = Struct(&[
+    SPACE,                                  // space
+    Enum(&[NO_FIELDS; 7]),                  // sampler
+    POLICY,                                 // policy
+    Optional(&Uint),                        // patience
+    Optional(&Uint),                        // concurrency
+    Enum(&[&[Uint], &[]]),                  // inputs
+    List(&Text),                            // shaping
+    List(&CONFIG),                          // first
+    List(&Struct(&[CONFIG, List(&Float)])), // known
+]);
+const OBJECTIVE: Layout = Struct(&[Text, Enum(&[NO_FIELDS; 2])]);
+const BUDGET: Layout =
+    Struct(&[Optional(&Uint), Uint, Optional(&Uint), Optional(&Uint), Optional(&Float), Uint]);
+const SPEC: Layout = Struct(&[
+    Text,                  // name
+    Uint,                  // seed
+    List(&CONFIG),         // models
+    SEARCH,                // search
+    OBJECTIVE,             // objective
+    List(&OBJECTIVE),      // others
+    List(&Text),           // limits
+    BUDGET,                // budget
+    Enum(&[NO_FIELDS; 2]), // order
+]);
+const BLOB: Layout = Struct(&[Digest, Uint, Uint]);
+const MANIFEST: Layout = Struct(&[List(&BLOB), BLOB, Optional(&BLOB), Text]);
+pub(super) const CREATION: Layout = Struct(&[SPEC, MANIFEST, Text, Digest]);
+
+const PAIR: Layout = Struct(&[Uint, Uint]);
+const SLOT: Layout = PAIR;
+const FENCE: Layout = PAIR;
+const UNIT: Layout = Struct(&[Uint, Uint, Enum(&[&[Uint], &[]])]);
+const OUTPUT: Layout = Struct(&[Digest, Uint, Map(&Text, &Float), Uint]);
+const FAILURE: Layout = Enum(&[
+    &[Text],         // Diverged
+    &[Text],         // Refused
+    &[Text],         // Panicked
+    &[Text],         // Program
+    &[],             // TrainerLost
+    &[Text],         // StorageFull
+    &[Digest, Text], // StateUnusable
+    &[Text],         // StorageBroken
+    &[Text],         // DataUnusable
+    &[],             // Stopped
+    &[Text],         // Hung
+]);
+const RECORD: Layout = Enum(&[
+    &[CREATION],                                      // StudyCreated
+    &[Uint, Digest],                                  // TermBegan
+    &[Uint, CONFIG, Optional(&PAIR)],                 // TrialProposed
+    &[CONFIG],                                        // ConfigEnqueued
+    &[BUDGET],                                        // BudgetChanged
+    &[Struct(&[UNIT, FENCE, SLOT, Uint, OUTPUT])],    // UnitCommitted
+    &[Uint, Uint, Enum(&[NO_FIELDS; 2])],             // EpochDecided
+    &[UNIT, FENCE, SLOT, FAILURE, PAIR],              // UnitFailed
+    &[Uint, Uint, Uint],                              // TrialRolledBack
+    &[Uint, Enum(&[&[], &[], &[], &[FAILURE], &[]])], // TrialEnded
+    &[Enum(&[&[], &[Text], &[Text], &[Text]])],       // StudyPaused
+    &[],                                              // StudyResumed
+    &[Enum(&[NO_FIELDS; 5])],                         // StudyEnded
+]);
+pub(super) const ENTRY: Layout = Struct(&[Uint, RECORD]);
+
+const ROLE: Layout = Enum(&[NO_FIELDS; 3]);
+const HAPPENING: Layout = Enum(&[
+    &[Uint, Uint, Text],                        // NodeJoined
+    &[Uint, Uint, Text, Enum(&[NO_FIELDS; 4])], // NodeLeft
+    &[Text],                                    // NodeDrained
+    &[Uint, Text, Uint],                        // LeaderElected
+    &[Text, Enum(&[NO_FIELDS; 3])],             // MemberChanged
+    &[Text],                                    // DataMoved
+    &[Text],                                    // StudySubmitted
+    &[Text],                                    // StudyPaused
+    &[Text],                                    // StudyResumed
+    &[Text],                                    // StudyExtended
+    &[Text],                                    // StudyCancelled
+    &[Text, Uint],                              // StudyPrioritised
+    &[Text],                                    // StudyDeleted
+    &[Text, Optional(&ROLE)],                   // UserChanged
+    &[Text, Text],                              // StudyNotTold
+    &[Text],                                    // StudyEnqueued
+    &[Text],                                    // StudyLabelled
+]);
+const DIARY_ENTRY: Layout =
+    Struct(&[Uint, Uint, HAPPENING, Optional(&Struct(&[Text, Text])), Uint]);
+const LABEL: Layout = Struct(&[Text, Text, List(&Text), Bool, Map(&Uint, &Text)]);
+pub(super) const CLUSTER_RECORD: Layout = Enum(&[
+    &[Uint, Uint, Optional(&Uint)],                    // Founded
+    &[Uint, Text, Uint],                               // NodeNamed
+    &[Enum(&[&[Uint], &[Uint], &[Uint], &[Uint]])],    // MembersOrdered
+    &[Uint, ENTRY],                                    // Study
+    &[Uint, List(&List(&Uint))],                       // Placed
+    &[Uint, Uint],                                     // Prioritised
+    &[Uint, Enum(&[NO_FIELDS; 3])],                    // Wanted
+    &[Uint],                                           // Removed
+    &[DIARY_ENTRY],                                    // Noted
+    &[Text, Optional(&Struct(&[ROLE, Digest, Uint]))], // UserSet
+    &[Uint, LABEL],                                    // Labelled
+    &[Uint, Uint],                                     // Told
+]);
+
+const TRY: Layout = Struct(&[SLOT, UNIT, FENCE, Optional(&Digest)]);
+pub(super) const UNIT_NOTE: Layout = Struct(&[Uint, TRY]);
+pub(super) const EVENT: Layout = Enum(&[
+    &[Uint, Uint, Struct(&[Uint, Map(&Uint, &Uint), Bool])], // NodeJoined
+    &[Uint],                                                 // NodeSuspected
+    &[Uint],                                                 // NodeTrusted
+    &[Uint],                                                 // NodeDraining
+    &[Uint, Uint],                                           // NodeLeft
+    &[SLOT],                                                 // SlotLost
+    &[Uint, Digest],                                         // StateStored
+    &[TRY],                                                  // UnitRunning
+    &[TRY, OUTPUT],                                          // UnitFinished
+    &[TRY, FAILURE],                                         // UnitFailed
+    &[Uint],                                                 // Appended
+    &[],                                                     // PauseRequested
+    &[],                                                     // ResumeRequested
+    &[],                                                     // CancelRequested
+    &[CONFIG],                                               // ConfigWanted
+    &[BUDGET],                                               // BudgetWanted
+    &[],                                                     // Ticked
+]);
+
+const START: Layout = Struct(&[TRY, Optional(&Uint), CONFIG, Bool]);
+const ORDER: Layout = Enum(&[
+    &[],                                // Report
+    &[Uint, START, List(&Uint), Uint],  // Start
+    &[Uint, TRY],                       // Stop
+    &[Digest, List(&Uint), Bool, Bool], // Copy
+    &[Digest, Uint],                    // Release
+    &[],                                // Drain
+    &[],                                // Leave
+]);
+const HELD: Layout = List(&Struct(&[Digest, Uint]));
+const REPORT: Layout =
+    Struct(&[Uint, Uint, Text, Uint, Digest, Uint, HELD, Bool, List(&Struct(&[Uint, EVENT]))]);
+const NEWS: Layout = Enum(&[
+    &[REPORT, Bool],                 // Report
+    &[HELD, Bool],                   // Holds
+    &[Uint, EVENT, Optional(&Uint)], // Told
+    &[Digest, Uint, Uint],           // Arrived
+    &[Digest, Text],                 // Missed
+    &[SLOT],                         // SlotLost
+    &[],                             // WantsToDrain
+    &[Uint],                         // Beat
+]);
+pub(super) const LETTER: Layout = Enum(&[&[Uint, ORDER], &[Uint, Uint], &[Uint, NEWS]]);

@@ -1,0 +1,90 @@
+//! Released bytes decode to the same values, and fields can be added.
+
+use super::*;
+use crate::record::Record;
+use crate::testing::creation;
+use crate::value::Value;
+use proptest::prelude::*;
+use std::fmt::Debug;
+
+/// Every variant of format 2 as 304e11b wrote it: type, hexadecimal bytes, and its `Debug` output.
+const SAMPLES: &str = include_str!("encoding/format2_samples.txt");
+
+fn check_sample<T: Versioned + Debug>(bytes: &[u8], released: &str) {
+    let value: T = decode(bytes).unwrap_or_else(|error| panic!("{released}: {error}"));
+    let today = format!("{value:?}");
+    let mut words = today.split([' ', ',']);
+    let has_all = released.split([' ', ',']).all(|word| words.any(|it| it == word));
+    assert!(has_all, "{released}\nwas read as\n{today}");
+    assert_eq!(encode(&value, Format::V2), bytes, "{released}");
+    assert_eq!(format!("{:?}", decode::<T>(&encode(&value, Format::V3)).unwrap()), today);
+}
+
+#[test]
+fn every_variant_of_format_2_is_read_and_written_as_released() {
+    assert_eq!(SAMPLES.lines().count(), 258);
+    for line in SAMPLES.lines() {
+        let [kind, hex, released] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!() };
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        match kind {
+            "creation" => check_sample::<Creation>(&bytes, released),
+            "entry" => check_sample::<Entry>(&bytes, released),
+            "record" => check_sample::<ClusterRecord>(&bytes, released),
+            "event" => check_sample::<Event>(&bytes, released),
+            _ => check_sample::<Letter>(&bytes, released),
+        }
+    }
+}
+
+#[test]
+fn an_added_field_is_kept_in_format_3_and_dropped_for_format_2() {
+    let without = creation(1, 1, 1);
+    let with = Creation { stated: Some(["search.lag".to_owned()].into()), ..without.clone() };
+    assert_eq!(decode(&encode(&with, Format::V2)), Ok(without));
+    assert_eq!(decode(&encode(&with, Format::V3)), Ok(with));
+}
+
+#[test]
+fn fields_of_a_later_release_are_skipped_in_structs_and_variants() {
+    let later = |record: &[u8]| {
+        let parts: [&[u8]; 3] = [&[3, 0, 0x83, 5], record, b"\x63new"];
+        Entry::decode(&parts.concat()).map(|entry| entry.record)
+    };
+    assert_eq!(later(&minicbor::to_vec((11, ["new"])).unwrap()), Ok(Record::StudyResumed));
+    let rolled_back = crate::testing::rolled_back(1, 2, 3);
+    assert_eq!(later(&minicbor::to_vec((8, (1, 2, 3, "new"))).unwrap()), Ok(rolled_back));
+}
+
+#[test]
+fn a_newer_format_is_reported_as_newer_behind_every_prefix() {
+    let newer = Some(DecodeError::Newer { found: 4 });
+    assert_eq!(decode::<Entry>(&[4, 0, 1]).err(), newer);
+    assert_eq!(decode::<Letter>(&[5, 1]).err(), newer);
+    assert_eq!(decode::<Event>(&[0xd9, 0xd9, 0xf7, 4, 0, 1]).err(), newer);
+}
+
+#[test]
+fn format_1_is_never_decoded_with_todays_types() {
+    assert!(Entry::decode(&[2, 0, 5, 11]).is_ok());
+    assert!(Entry::decode(&[1, 0, 5, 11]).is_err());
+}
+
+#[test]
+fn nested_lists_cannot_overflow_the_stack() {
+    let config = Config::from([("x".to_owned(), Value::List(Vec::new()))]);
+    for (format, list) in [(Format::V2, &[4, 1][..]), (Format::V3, &[0x82, 4, 0x81, 0x81])] {
+        let bytes = encode(&config, format);
+        let (key, innermost) = bytes.split_at(bytes.len() - list.len());
+        let nested = |depth| decode::<Config>(&[key, &list.repeat(depth), innermost].concat());
+        assert!(nested(7).is_ok() && nested(8).is_err() && nested(1 << 20).is_err());
+    }
+}
+
+proptest! {
+    #[test]
+    fn arbitrary_bytes_of_format_2_never_panic(body in prop::collection::vec(0u8..18, 0..200)) {
+        let _ = ClusterRecord::decode(&[&[2, 0], &body[..]].concat());
+        let _ = Letter::decode(&[&[3], &body[..]].concat());
+    }
+}

@@ -1,0 +1,33 @@
+"""Released interfaces may only grow, and a stored `wallaby.run` call finds its study again."""
+
+import pathlib
+import subprocess
+import sys
+import tempfile
+import unittest
+
+from interfaces import call, interfaces
+
+TESTS = pathlib.Path(__file__).parents[2] / "tests"
+
+
+class Released(unittest.TestCase):
+    maxDiff = None
+
+    def test_nothing_is_removed_from_a_released_interface(self):
+        current, snapshots = interfaces(), sorted(TESTS.glob("released/interfaces-*.txt"))
+        self.assertGreaterEqual(len(snapshots), 2)
+        for snapshot in snapshots:
+            with self.subTest(snapshot.name):
+                self.assertEqual(sorted(set(snapshot.read_text().splitlines()) - current), [])
+
+    @unittest.skipUnless(sys.platform == "linux", "the fixture refers to /proc")
+    def test_the_same_call_resumes_and_extends_a_study_of_format_2(self):
+        with tempfile.TemporaryDirectory() as folder:
+            subprocess.run(["tar", "-xzf", TESTS / "fixtures/format-2.tar.gz"], cwd=folder, check=True)
+            (stored,) = (it.parent for it in pathlib.Path(folder).glob("called/*/run.json"))
+            before = call("hashes", stored)
+            for trials in ("2", "3"):
+                printed = subprocess.check_output([sys.executable, "call.py", trials], cwd=folder, text=True)
+                self.assertEqual(printed.split()[-2:], [f"called/{stored.name}", trials])
+                self.assertTrue(call("hashes", stored).startswith(before))

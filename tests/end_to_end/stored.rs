@@ -1,0 +1,95 @@
+//! Data that released builds stored, from `tests/fixtures/`, compared with what those builds printed.
+
+mod clusters;
+mod migration;
+mod runs;
+
+use crate::process::Finished;
+use crate::sandbox::Sandbox;
+use serde_json::Value as Json;
+use std::fs::File;
+use std::path::Path;
+
+/// Every format up to the current one: a new format without a fixture fails these tests.
+const FORMATS: std::ops::RangeInclusive<u16> = 1..=wallaby_core::record::FORMAT;
+
+fn unpack(format: u16) -> Sandbox {
+    let path = format!("tests/fixtures/format-{format}.tar.gz");
+    let file = File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
+    let sandbox = Sandbox::new();
+    tar::Archive::new(flate2::read::GzDecoder::new(file)).unpack(sandbox.path("")).unwrap();
+    sandbox
+}
+
+#[track_caller]
+fn succeed(sandbox: &Sandbox, line: &str) -> Finished {
+    sandbox.wallaby(&line.split(' ').collect::<Vec<_>>()).finish().expect(0)
+}
+
+fn json(text: &str) -> Json {
+    serde_json::from_str(text).unwrap()
+}
+
+/// Equal, except that objects may have gained fields.
+fn extends(now: &Json, then: &Json) -> bool {
+    match (now, then) {
+        (Json::Object(_), Json::Object(then)) => {
+            then.iter().all(|(key, it)| extends(&now[key], it))
+        }
+        (Json::Array(now), Json::Array(then)) => {
+            now.len() == then.len() && now.iter().zip(then).all(|(now, then)| extends(now, then))
+        }
+        _ => now == then,
+    }
+}
+
+/// The study `at` has the trials, metrics, best model and predictions of `expected/NAME`.
+fn assert_whole(sandbox: &Sandbox, name: &str, at: &str) {
+    assert_whole_by(|line| succeed(sandbox, line), sandbox, name, at);
+}
+
+fn assert_whole_by(wallaby: impl Fn(&str) -> Finished, sandbox: &Sandbox, name: &str, at: &str) {
+    // Format 1 called unfinished trials "running".
+    let read = |file: &str| sandbox.read(&format!("expected/{name}/{file}"));
+    let expected = |file: &str| read(file).replace("running", "unfinished");
+    wallaby(&format!("export {at} --format json --out tables"));
+    for table in ["trials.json", "epochs.json"] {
+        let (now, then) = (json(&sandbox.read(&format!("tables/{table}"))), json(&expected(table)));
+        assert!(extends(&now, &then), "{name}: {now}\nwas {then}");
+    }
+    assert_eq!(wallaby(&format!("hashes {at}")).out, expected("hashes"), "{name}");
+    let (now, then) =
+        (json(&wallaby(&format!("best {at} --json")).out), json(&expected("best.json")));
+    for key in ["trial", "epoch", "metrics", "config", "state_blake3"] {
+        assert!(extends(&now[key], &then[key]), "{name}: {now}\nwas {then}");
+    }
+    let files = sandbox.list(&format!("expected/{name}"));
+    for rows in files.iter().filter(|file| file.ends_with(".csv")) {
+        assert_close(&wallaby(&format!("predict {at} --data {rows}")).out, &expected(rows));
+    }
+}
+
+/// Tables are equal up to the rounding of another CPU.
+fn assert_close(now: &str, then: &str) {
+    let is_close = |(now, then): (&str, &str)| match (now.parse::<f64>(), then.parse::<f64>()) {
+        (Ok(now), Ok(then)) => (now - then).abs() <= 1e-5 * then.abs().max(1.0),
+        _ => now == then,
+    };
+    let mut cells = now.split([',', '\n']).zip(then.split([',', '\n']));
+    assert!(
+        now.lines().count() == then.lines().count() && cells.all(is_close),
+        "{now}\nwas\n{then}"
+    );
+}
+
+/// The study has so many trials, none failed or unfinished, and has kept the epochs of `expected/NAME`.
+fn assert_continued(sandbox: &Sandbox, name: &str, at: &str, trials: usize) {
+    succeed(sandbox, &format!("export {at} --format json --out tables"));
+    let rows = |path: &str| json(&sandbox.read(path)).as_array().unwrap().clone();
+    let (all, epochs) = (rows("tables/trials.json"), rows("tables/epochs.json"));
+    assert_eq!(all.len(), trials, "{name}");
+    assert!(all.iter().all(|it| it["end"] == "completed" || it["end"] == "stopped"), "{all:?}");
+    for then in rows(&format!("expected/{name}/epochs.json")) {
+        assert!(epochs.iter().any(|now| extends(now, &then)), "{name} lost {then}");
+    }
+}

@@ -1,0 +1,106 @@
+//! The folders of a three-node cluster, with a finished, a paused and a deleted study, and its backup.
+
+use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack};
+use crate::cluster::launch::free_address;
+use crate::cluster::permit::Permit;
+use crate::cluster::waiting::{DEADLINE, await_some};
+use crate::process::Process;
+use crate::sandbox::Sandbox;
+
+/// Unpacks a fixture and moves its cluster to free ports.
+fn cluster(format: u16) -> Sandbox {
+    let sandbox = unpack(format);
+    let config: toml::Table = sandbox.read("cluster/cluster.toml").parse().unwrap();
+    let seeds = config["cluster"]["seeds"].as_array().unwrap();
+    for (old, new) in seeds.iter().map(|seed| (seed.as_str().unwrap(), free_address())) {
+        for file in ["cluster", "node1/node", "node2/node", "node3/node"] {
+            let file = format!("cluster/{file}.toml");
+            let text = sandbox.read(&file).replace(old, &new.to_string());
+            sandbox
+                .write(&file, text.replace("user = 0\n", "").replace("python = \"python3\"\n", ""));
+        }
+    }
+    sandbox
+}
+
+fn start(sandbox: &Sandbox, node: u32, more: &[&str]) -> Process {
+    let config = format!("cluster/node{node}/node.toml");
+    sandbox.wallaby(&[&["node", "--config", &config], more].concat()).start()
+}
+
+/// Waits until the nodes are alive and one of them leads.
+fn await_nodes(sandbox: &Sandbox, count: usize) {
+    await_some("a leader and all nodes", DEADLINE, || {
+        let nodes = sandbox.wallaby(&["nodes", "--cluster", "cluster"]).finish();
+        let is_ready =
+            nodes.out.contains(" leader ") && nodes.out.matches(" alive ").count() == count;
+        is_ready.then_some(()).ok_or(nodes.out + &nodes.err)
+    });
+}
+
+fn assert_all_is_there(sandbox: &Sandbox, format: u16) {
+    let ask = |line: &str| succeed(sandbox, &format!("{line} --cluster cluster")).out;
+    assert_whole(sandbox, "finished", "finished --cluster cluster");
+    assert_whole(sandbox, "paused", "paused --cluster cluster");
+    assert!(!ask("list").contains("deleted"));
+    assert_eq!(json(&ask("status paused --json"))["priority"], 20);
+    if format > 1 {
+        let label = &json(&ask("status finished --json"))["label"];
+        assert_eq!(
+            (&label["note"], &label["trials"]["1"]),
+            (&"the baseline".into(), &"slow".into())
+        );
+        assert_eq!(label["tags"].as_array().unwrap().len(), 2);
+        assert!(ask("user list").lines().any(|it| it.contains("reader") && it.contains("viewer")));
+        ask("submit network.json --name finished");
+    }
+    ask("resume paused");
+    ask("extend finished --trials +1");
+    for (name, trials) in [("paused", 6), ("finished", 7)] {
+        // After a restore a study pauses until its former holders have timed out.
+        await_some("the end of the study", DEADLINE, || {
+            let waited = sandbox.wallaby(&["wait", name, "--cluster", "cluster"]).finish();
+            (waited.code() == Some(0)).then_some(()).ok_or(waited.err)
+        });
+        assert_continued(sandbox, name, &format!("{name} --cluster cluster"), trials);
+    }
+}
+
+#[test]
+fn a_cluster_of_every_format_starts_from_its_folders() {
+    let _permit = Permit::wait();
+    for format in FORMATS {
+        let sandbox = cluster(format);
+        let _nodes = [1, 2, 3].map(|node| start(&sandbox, node, &["--rejoin"]));
+        await_nodes(&sandbox, 3);
+        assert_all_is_there(&sandbox, format);
+        assert_eq!(sandbox.path("cluster/node1/data/format-1/journal.redb").exists(), format == 1);
+    }
+}
+
+#[test]
+fn a_backup_of_every_format_is_restored() {
+    let _permit = Permit::wait();
+    for format in FORMATS.skip(1) {
+        let sandbox = cluster(format);
+        succeed(&sandbox, "restore backup.tar --config cluster/node1/node.toml --data restored");
+        std::fs::remove_file(sandbox.path("cluster/cluster.id")).unwrap();
+        let _node = start(&sandbox, 1, &["--data", "restored"]);
+        await_nodes(&sandbox, 1);
+        assert_all_is_there(&sandbox, format);
+    }
+}
+
+#[test]
+fn a_newer_node_folder_or_backup_is_reported_as_newer_whatever_its_fields() {
+    let sandbox = cluster(2);
+    sandbox.write("cluster/node1/data/node.json", r#"{"format": 99}"#);
+    start(&sandbox, 1, &[]).finish().complains("format 99").complains("newer");
+    let mut backup = tar::Builder::new(Vec::new());
+    backup
+        .append_path_with_name(sandbox.path("cluster/node1/data/node.json"), "backup.json")
+        .unwrap();
+    sandbox.write("newer.tar", backup.into_inner().unwrap());
+    let restore = ["restore", "newer.tar", "--config", "cluster/node1/node.toml", "--data", "new"];
+    sandbox.wallaby(&restore).finish().complains("format 99").complains("newer");
+}

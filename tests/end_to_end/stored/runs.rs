@@ -1,0 +1,82 @@
+//! Run folders of every format: `NAME-1` finished, `NAME-2` was killed halfway.
+
+use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack};
+use crate::raw_data::python;
+
+fn reads_resumes_and_extends(format: u16, study: &str) {
+    let sandbox = unpack(format);
+    let (finished, killed) = (format!("{study}-1"), format!("{study}-2"));
+    let path = |name: &str| format!("runs/{name}");
+    sandbox.copy(&path(&killed), "copy");
+    assert_whole(&sandbox, &killed, "copy");
+    assert_whole(&sandbox, &finished, &path(&finished));
+
+    let resume = match format {
+        1 => format!("resume runs/{killed}"),
+        _ => format!("run {study}.json"),
+    };
+    let is_same_class = !succeed(&sandbox, &resume).err.contains("numerics class changes");
+    assert_continued(&sandbox, &killed, &path(&killed), 6);
+    if is_same_class || study == "function" {
+        assert_eq!(sandbox.hashes(&path(&killed)), sandbox.hashes(&path(&finished)), "{study}");
+        succeed(&sandbox, &format!("verify runs/{killed}"));
+    }
+    if study != "grid" {
+        succeed(&sandbox, &format!("extend runs/{finished} --trials +2"));
+        assert_continued(&sandbox, &finished, &path(&finished), 8);
+    }
+}
+
+#[test]
+fn networks_of_every_format_are_read_resumed_and_extended() {
+    FORMATS.for_each(|format| reads_resumes_and_extends(format, "network"));
+    reads_resumes_and_extends(1, "grid");
+    reads_resumes_and_extends(1, "unscaled");
+}
+
+#[test]
+fn trees_are_read_resumed_and_extended() {
+    FORMATS.skip(1).for_each(|format| reads_resumes_and_extends(format, "trees"));
+}
+
+#[test]
+fn functions_and_classes_are_read_resumed_and_extended() {
+    FORMATS.skip(1).for_each(|format| reads_resumes_and_extends(format, "function"));
+    if python().is_some() {
+        FORMATS.skip(1).for_each(|format| reads_resumes_and_extends(format, "class"));
+    }
+}
+
+#[test]
+fn finished_trials_get_more_epochs() {
+    for format in FORMATS {
+        let sandbox = unpack(format);
+        let said = succeed(&sandbox, "extend runs/network-1 --epochs 4").err;
+        assert_eq!(said.contains("restart from epoch 1"), format == 1, "{said}");
+        let trials = json(&succeed(&sandbox, "trials runs/network-1 --json").out);
+        assert!(trials.as_array().unwrap().iter().all(|trial| trial["epochs"] == 4), "{trials}");
+    }
+}
+
+#[test]
+fn stored_labels_and_pending_orders_count() {
+    for format in FORMATS.skip(1) {
+        let sandbox = unpack(format);
+        assert!(succeed(&sandbox, "show runs/network-1").out.contains("the baseline"));
+        succeed(&sandbox, "resume enqueued");
+        assert!(sandbox.read("enqueued/trials.csv").contains(",0.125,"));
+    }
+}
+
+#[test]
+fn an_unreadable_order_is_reported_and_kept() {
+    let sandbox = unpack(2);
+    for (bytes, words) in
+        [(&b"\xd9\xd9\xf7\x63\x00"[..], "format 99 is newer"), (b"\x7f", "cannot read")]
+    {
+        sandbox.write("enqueued/orders/1.order", bytes);
+        let refused = sandbox.wallaby(&["resume", "enqueued"]).finish();
+        assert_ne!(refused.complains("1.order").complains(words).code(), Some(0));
+        assert_eq!(sandbox.list("enqueued/orders").len(), 2);
+    }
+}
