@@ -5,6 +5,8 @@ FROM rust:1.95.0-slim-bookworm AS build
 WORKDIR /source
 ENV CARGO_TARGET_DIR=/target
 ARG FEATURES=""
+# A build script of the CUDA backend compiles C++.
+RUN apt-get update && apt-get install -y --no-install-recommends g++ && rm -rf /var/lib/apt/lists/*
 
 # The dependencies first, in a layer that only a change of the manifests makes anew.
 COPY Cargo.toml Cargo.lock ./
@@ -13,15 +15,16 @@ COPY data/Cargo.toml data/
 COPY train/Cargo.toml train/
 COPY links/Cargo.toml links/
 COPY actors/Cargo.toml actors/
+COPY fuzz/Cargo.toml fuzz/
 RUN for crate in . core data train links actors; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && echo 'fn main() {}' >src/main.rs \
-    && cargo build --release --locked --features "$FEATURES" --bin wallaby
+    && cargo build --profile dist --locked --features "$FEATURES" --bin wallaby
 
 COPY . .
 # Newer than the empty crates, whatever the times of the files are.
 RUN find . -name '*.rs' -exec touch {} + \
-    && cargo build --release --locked --features "$FEATURES" --bin wallaby \
-    && docker/image /target/release/wallaby /image
+    && cargo build --profile dist --locked --features "$FEATURES" --bin wallaby \
+    && docker/image /target/dist/wallaby /image
 
 # The binary, the libraries that it links, and nothing else.
 FROM scratch AS wallaby
@@ -29,7 +32,7 @@ COPY --from=build /image/base/ /
 COPY --from=build /image/wallaby/ /
 COPY --from=build --chown=10001:10001 /image/data /data
 LABEL org.opencontainers.image.title="Wallaby" \
-      org.opencontainers.image.description="Fault-tolerant hyper-parameter optimisation by model hopper parallelism" \
+      org.opencontainers.image.description="Fault-tolerant hyperparameter optimisation by model hopper parallelism" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0"
 ENV PATH=/usr/local/bin
 WORKDIR /wallaby
@@ -41,7 +44,7 @@ CMD ["--help"]
 # from here.
 FROM nvidia/cuda:12.9.1-runtime-ubuntu24.04 AS cuda
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends cuda-cudart-dev-12-9 cuda-nvrtc-12-9 \
+    && apt-get install -y --no-install-recommends cuda-crt-12-9 cuda-cudart-dev-12-9 cuda-nvrtc-12-9 \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /image/wallaby/ /
 COPY --from=build --chown=10001:10001 /image/data /data
@@ -53,10 +56,10 @@ USER 10001:10001
 ENTRYPOINT ["wallaby"]
 CMD ["--help"]
 
-# With Vulkan (FEATURES=wgpu): Mesa's drivers; NVIDIA's comes from the host.
+# With Vulkan (FEATURES=wgpu): Mesa's drivers; NVIDIA's comes from the host, and needs libXext and libEGL.
 FROM debian:12.11-slim AS vulkan
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends libvulkan1 mesa-vulkan-drivers \
+    && apt-get install -y --no-install-recommends libegl1 libvulkan1 libxext6 mesa-vulkan-drivers \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /image/wallaby/ /
 COPY --from=build --chown=10001:10001 /image/data /data
@@ -68,9 +71,10 @@ ENTRYPOINT ["wallaby"]
 CMD ["--help"]
 
 # With Python and PyTorch, for programs of users. The node is root, so that they are not: they run as nobody.
+# Debian's PyTorch only recommends OpenBLAS, and is many times slower on the reference BLAS.
 FROM debian:13-slim AS python
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends python3-torch python3-sklearn python3-pandas \
+    && apt-get install -y --no-install-recommends libopenblas0-pthread python3-torch python3-sklearn python3-pandas \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=build /image/wallaby/ /
 COPY --from=build /image/data /data

@@ -36,7 +36,7 @@ def program() -> str:
     own = os.path.join(sysconfig.get_path("scripts"), "wallaby")
     found = os.environ.get("WALLABY_PROGRAM") or (own if os.path.exists(own) else shutil.which("wallaby"))
     if not found:
-        raise StudyFailed("the command `wallaby` is not installed: `pip install wallaby-hpo` brings it")
+        raise StudyFailed("the command `wallaby` is not installed: run `pip install .` in its repository")
     return found
 
 
