@@ -1,6 +1,7 @@
 """Runs the examples of the documentation, each in a process and a folder of its own, as a notebook would not."""
 
 import importlib.util
+import os
 import pathlib
 import re
 import subprocess
@@ -20,12 +21,15 @@ class Examples(unittest.TestCase):
             title = next(line for line in block.splitlines() if "wallaby." in line)
             with self.subTest(title):
                 missing = [name for name in ("keras", "torch", "sklearn") if self.lacks(block, name)]
-                if missing:
+                python = sys.executable
+                if "keras" in missing and "WALLABY_KERAS_ENV" in os.environ:
+                    python = pathlib.Path(os.environ["WALLABY_KERAS_ENV"], "bin", "python")
+                elif missing:
                     self.skipTest(f"{missing} is not here")
                 with tempfile.TemporaryDirectory() as folder:
                     script = pathlib.Path(folder, "script.py")
                     script.write_text(block)
-                    done = subprocess.run([sys.executable, script], cwd=folder, capture_output=True, text=True)
+                    done = subprocess.run([python, script], cwd=folder, capture_output=True, text=True)
                     self.assertEqual(done.returncode, 0, done.stderr)
 
     def lacks(self, block, name):

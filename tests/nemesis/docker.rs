@@ -57,16 +57,9 @@ fn uname() -> Option<String> {
 /// Says loudly that nothing was tested, and why; true if something can be.
 pub(crate) fn present() -> bool {
     let Some(why) = missing() else { return true };
-    let line = "!".repeat(78);
-    let said = format!("{line}\n!! NEMESIS SKIPPED, NO FAULT WAS TRIED: {why}\n{line}\n");
+    let said = format!("SKIPPED: faults in containers, as {why}\n");
     // Past the capture of the test runner, which hides what passing tests print.
-    let terminal = std::fs::OpenOptions::new().append(true).open("/dev/stderr");
-    match terminal {
-        Ok(mut terminal) => {
-            let _ = std::io::Write::write_all(&mut terminal, said.as_bytes());
-        }
-        Err(_) => eprintln!("{said}"),
-    }
+    let _ = std::io::Write::write_all(&mut std::io::stderr(), said.as_bytes());
     assert!(std::env::var_os("WALLABY_NEMESIS_REQUIRED").is_none(), "{why}");
     false
 }
