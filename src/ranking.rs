@@ -192,6 +192,5 @@ fn whole(number: impl TryInto<i64>) -> Cell {
 
 /// The result of a trial's best epoch; the last one of a trial that never keeps within the limits.
 pub(crate) fn best_result(trial: &Trial) -> Option<&EpochResult> {
-    let Some(best) = trial.best else { return trial.results.last() };
-    trial.results.iter().find(|result| result.epoch == best.epoch)
+    trial.best_result().or(trial.results.last())
 }

@@ -109,6 +109,8 @@ pub struct Trial {
     pub failed: Option<Fence>,
     /// The newest state ever committed: what the trial ends with.
     pub last_state: Option<Digest>,
+    /// The result of `best`, if a rollback has removed it from `results`.
+    undone_best: Option<EpochResult>,
     /// Mean loss and rows of each visit of this epoch.
     losses: Vec<(f64, f64)>,
     /// Visits and losses of the epoch before, to which the trial may have to roll back.
@@ -134,6 +136,7 @@ impl Trial {
             troubles: BTreeMap::new(),
             failed: None,
             last_state: None,
+            undone_best: None,
             losses: Vec::new(),
             earlier: Default::default(),
         }
@@ -160,6 +163,12 @@ impl Trial {
     /// The last epoch that it has validated.
     pub fn last_epoch(&self) -> Epoch {
         self.results.last().map_or(self.born(), |result| result.epoch)
+    }
+
+    /// The metrics of the best checkpoint. An epoch that was retrained may have given other ones.
+    pub fn best_result(&self) -> Option<&EpochResult> {
+        let best = self.best?;
+        self.undone_best.iter().chain(&self.results).find(|result| result.epoch == best.epoch)
     }
 
     /// The checkpoint that the next unit starts from; `None` for the untrained state.
@@ -244,7 +253,7 @@ impl Trial {
         let new = value.map(|value| Best { epoch: self.epoch, value, loss, state });
         if new.is_some_and(|new| self.best.is_none_or(|old| new.compare(&old, *direction).is_lt()))
         {
-            self.best = new;
+            (self.best, self.undone_best) = (new, None);
         }
     }
 
@@ -396,6 +405,9 @@ impl Trial {
         self.visited.truncate(visited as usize);
         self.losses.truncate(visited as usize);
         self.undecided = false;
+        if let Some(undone) = self.best_result().filter(|result| result.epoch >= epoch) {
+            self.undone_best = Some(undone.clone());
+        }
         self.results.retain(|result| result.epoch < epoch);
     }
 

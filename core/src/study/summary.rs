@@ -57,8 +57,7 @@ impl Study {
 
     /// What a trial came to in each objective at its best epoch.
     pub fn values(&self, trial: &Trial) -> Option<Vec<f64>> {
-        let best = trial.best?;
-        let result = trial.results.iter().find(|result| result.epoch == best.epoch)?;
+        let result = trial.best_result()?;
         let objectives = self.creation.spec.objectives();
         objectives.map(|objective| result.metrics.get(&objective.metric).copied()).collect()
     }

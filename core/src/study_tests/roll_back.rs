@@ -144,3 +144,15 @@ fn a_pbt_donor_that_retrains_an_epoch_donates_only_the_new_state() {
     records.push(Record::TrialProposed { trial, config: Config::new(), from });
     assert_eq!(study(creation, records).trials[2].last_state, Some(retrained));
 }
+
+#[test]
+fn the_best_checkpoint_keeps_its_own_metrics_when_its_epoch_is_retrained() {
+    for (retrained, best) in [(0.9, 0.5), (0.1, 0.1)] {
+        let mut records = vec![proposed(0)];
+        records.extend(epoch_of(0, 1, 1, 0.5));
+        records.push(rolled_back(0, 1, 0));
+        records.extend(epoch_of(0, 1, 1, retrained));
+        let study = study(creation(1, 3, 1), records);
+        assert_eq!(study.trials[0].best_result().unwrap().metrics["loss"], best);
+    }
+}
