@@ -21,11 +21,19 @@ pub struct Notation {
     pub decimal: char,
     /// How dates are written, in the letters of `strftime`, beside ISO 8601.
     pub dates: Vec<String>,
+    /// Whether every cell is a plain decimal number: leading zeros are allowed, missing values are not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plain: bool,
 }
 
 impl Default for Notation {
     fn default() -> Self {
-        Self { missing: MISSING.map(str::to_owned).into(), decimal: '.', dates: Vec::new() }
+        Self {
+            missing: MISSING.map(str::to_owned).into(),
+            decimal: '.',
+            dates: Vec::new(),
+            plain: false,
+        }
     }
 }
 
@@ -47,6 +55,10 @@ pub(crate) enum Cell {
 impl Notation {
     /// Reads a trimmed cell.
     pub(crate) fn read(&self, cell: &str) -> Cell {
+        if self.plain {
+            let number = cell.parse().ok().filter(|number: &f64| number.is_finite());
+            return number.map_or(Cell::Text, Cell::Number);
+        }
         if cell.is_empty() || self.missing.iter().any(|missing| missing == cell) {
             return Cell::Missing;
         }
@@ -407,6 +419,7 @@ mod tests {
             missing: vec!["9".to_owned()],
             decimal: ',',
             dates: vec!["%d.%m.%Y".to_owned()],
+            plain: false,
         };
         assert_eq!(notation.read("02.01.1970"), Cell::Date(86_400.0));
         assert_eq!(notation.read("1,5"), Cell::Number(1.5));

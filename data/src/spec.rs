@@ -98,6 +98,7 @@ impl DataSpec {
             missing,
             decimal: self.decimal.unwrap_or(usual.decimal),
             dates: self.dates.clone(),
+            plain: false,
         }
     }
 

@@ -198,3 +198,14 @@ fn a_run_without_a_result_has_no_answers() {
     process.kill();
     sandbox.wallaby(&arguments).finish().expect(9).complains("no trial of run has a result");
 }
+
+#[test]
+fn an_explicit_decimal_mark_holds_for_new_rows() {
+    let sandbox = Sandbox::new();
+    sandbox.run("run", &["--set", "data.decimal='.'"]);
+    let predict = |a: &str| {
+        sandbox.write("new.csv", format!("a,b,c,d\n{a},1,1,1\n2,1,1,1\n"));
+        sandbox.wallaby(&["predict", "run", "--data", "new.csv"]).finish().expect(0).out
+    };
+    assert_eq!(predict("1.125"), predict("1.1250"));
+}

@@ -87,11 +87,15 @@ fn a_migrated_search_proposes_the_remaining_points_of_its_grid() {
 }
 
 #[test]
-fn a_point_in_rows_for_a_migrated_model_is_always_a_decimal_point() {
+fn a_migrated_model_parses_numbers_as_format_1_did() {
     let sandbox = unpack(1);
     let predict = |rows: &str| {
         sandbox.write("rows.csv", rows);
         succeed(&sandbox, "predict runs/grid-1 --data rows.csv").out
     };
     assert_close(&predict("1.125,1\n2,1\n"), &predict("1.1250,1.0\n2.0,1.0\n"));
+    assert_close(&predict("09,-01\n00.5,1\n"), &predict("9,-1\n0.5,1\n"));
+    sandbox.write("rows.csv", "1,2\n1,\n");
+    let missing = sandbox.wallaby(&["predict", "runs/grid-1", "--data", "rows.csv"]).finish();
+    missing.expect(4).complains("no number");
 }

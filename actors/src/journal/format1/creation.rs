@@ -154,7 +154,7 @@ fn facts(old: &Json, target: &Json) -> Result<String> {
         },
         "transform": {
             "version": 1,
-            "notation": {"missing": [], "decimal": ".", "dates": []},
+            "notation": {"missing": [], "decimal": ".", "dates": [], "plain": true},
             "columns": columns,
             "steps": 1,
             "horizon": 0,
