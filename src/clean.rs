@@ -124,6 +124,14 @@ impl Plan {
             bytes = bytes.saturating_sub(state.len() as u64);
             digests.retain(|digest| *digest != best.state);
         }
+        // Partitions of format 1 cannot be rebuilt from their source.
+        let data = recorded.study.creation.manifest.blobs();
+        for blob in data.filter(|_| recorded.study.began_in_format_1()) {
+            if let Some(at) = digests.iter().position(|digest| *digest == blob.digest) {
+                digests.swap_remove(at);
+                bytes = bytes.saturating_sub(blob.bytes);
+            }
+        }
         let files = digests.len() as u64;
         Ok(Self {
             folder,

@@ -3,6 +3,7 @@
 //! partitions that were damaged.
 
 use crate::cluster::Distant;
+use crate::description::class_name;
 use crate::error::Error;
 use crate::launch::workbench;
 use crate::recorded::Recorded;
@@ -107,6 +108,11 @@ impl Verifier {
     ) -> Result<Result<Vec<u8>, String>, Error> {
         Ok(match self.retrace(id, Some(wanted)) {
             Ok(Retraced::Found(state)) => Ok(state),
+            Ok(Retraced::Different { unit, class: Some(class), .. })
+                if class != self.own_class()? =>
+            {
+                Err(format!("{unit} ran in another numerics class ({})", class_name(class)))
+            }
             Ok(Retraced::Different { what, .. }) => Err(what),
             Ok(Retraced::Whole(_)) => Err(format!("{id} never had state {wanted}")),
             // With its data the way back to the state is lost.

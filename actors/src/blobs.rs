@@ -50,6 +50,11 @@ impl BlobStore {
         Ok(Self { files, under_way: Mutex::default(), stamps: Mutex::default(), buffers })
     }
 
+    /// Whether the store in `folder`, which another process may have open, has a blob.
+    pub fn exists_in(folder: &Path, digest: &Digest) -> bool {
+        files::path_in(folder, digest).is_file()
+    }
+
     /// The same store, with so many bytes of memory for all blobs that come to it bit by bit, or go.
     pub fn with_buffers(self, bytes: u64) -> Self {
         let buffers = Arc::new(Buffers::new(usize::try_from(bytes).unwrap_or(usize::MAX)));

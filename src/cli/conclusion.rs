@@ -94,6 +94,11 @@ fn front(study: &Study, folder: &RunFolder) -> String {
 
 fn data_lost(run: &OpenRun, why: &str) -> String {
     let (source, resume) = (&run.file.data.spec.source.path, resume_command(run.folder.path()));
+    if run.study.began_in_format_1() {
+        return format!(
+            "{why}, and partitions of format 1 cannot be rebuilt; restore blobs/, then `{resume}`"
+        );
+    }
     format!(
         "{why}, and {} is not the data that the study began with; once it is back, \
          `{resume}` goes on",

@@ -8,6 +8,7 @@ use crate::recorded::Recorded;
 use crate::run_folder::RunFolder;
 use crate::study_file::{StudyFile, seconds_of};
 use clap::Args;
+use wallaby_actors::blobs::BlobStore;
 use wallaby_core::engine::Event;
 use wallaby_core::policy::Population;
 use wallaby_core::record::Conclusion;
@@ -54,6 +55,9 @@ pub(super) fn extend(args: &ExtendArgs, registry: &Registry) -> Outcome {
     let recorded = look_at_run(&args.path)?;
     let budget = args.budget(&recorded, registry)?;
     expect_more(&recorded, &budget)?;
+    if recorded.study.began_in_format_1() {
+        check_migrated(&recorded, &budget)?;
+    }
     // Others may use the run from here on.
     drop(recorded);
     if let Some((client, name)) = args.path.remote()? {
@@ -76,6 +80,24 @@ pub(super) fn extend(args: &ExtendArgs, registry: &Registry) -> Outcome {
         )),
     }
     Ok(Code::Done)
+}
+
+/// A study of format 1 cannot rebuild its partitions, and has no checkpoints of its finished trials.
+fn check_migrated(recorded: &Recorded, budget: &Budget) -> Result<(), Error> {
+    let creation = &recorded.study.creation;
+    let is_stored = |digest| BlobStore::exists_in(&recorded.folder.blobs(), digest);
+    if recorded.distant.is_none() && !creation.manifest.blobs().all(|blob| is_stored(&blob.digest))
+    {
+        return Err(Error::Usage(format!(
+            "{} lacks its partitions, and those of format 1 cannot be rebuilt: restore its blobs/, \
+             or start a new run with this one as search.known",
+            recorded.title()
+        )));
+    }
+    if budget.epochs > creation.spec.budget.epochs {
+        report("format 1 kept no checkpoints of finished trials: those restart from epoch 1");
+    }
+    Ok(())
 }
 
 impl ExtendArgs {

@@ -455,9 +455,6 @@ fn announce(run: &OpenRun, slots: u32, numerics: Digest, manner: Manner) {
             spec.budget = budget;
         }
     }
-    if study.began_in_format_1() && spec.budget.epochs > study.creation.spec.budget.epochs {
-        report("format 1 kept no checkpoints of finished trials: those restart from epoch 1");
-    }
     let (trials, epochs) = (spec.trials_max(), spec.budget.epochs);
     if let (true, Inputs::Named { lag }) = (spec.search.sampler.learns(), spec.search.inputs)
         && slots > lag + 1

@@ -25,6 +25,13 @@ pub(super) struct Files {
     durable_folders: Mutex<BTreeSet<PathBuf>>,
 }
 
+/// The file of a blob in the store at `root`.
+pub(super) fn path_in(root: &Path, digest: &Digest) -> PathBuf {
+    let digits = digest.to_string();
+    let (folder, name) = digits.split_at(FOLDER_DIGITS);
+    root.join(folder).join(name)
+}
+
 impl Files {
     /// Takes over a folder, creating it if need be, and removes unfinished files.
     pub(super) fn open(root: &Path) -> Result<Self, BlobError> {
@@ -67,9 +74,7 @@ impl Files {
 
     /// Where a blob lies, or would lie.
     pub(super) fn path(&self, digest: &Digest) -> PathBuf {
-        let digits = digest.to_string();
-        let (folder, name) = digits.split_at(FOLDER_DIGITS);
-        self.root.join(folder).join(name)
+        path_in(&self.root, digest)
     }
 
     /// Where the bytes of a blob are gathered by the one who may go on with them later.

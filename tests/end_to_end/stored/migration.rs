@@ -99,3 +99,15 @@ fn a_migrated_model_parses_numbers_as_format_1_did() {
     let missing = sandbox.wallaby(&["predict", "runs/grid-1", "--data", "rows.csv"]).finish();
     missing.expect(4).complains("no number");
 }
+
+#[test]
+fn clean_keeps_migrated_partitions_and_extend_refuses_without_them() {
+    let sandbox = unpack(1);
+    succeed(&sandbox, "clean --yes");
+    succeed(&sandbox, "extend runs/unscaled-1 --trials +1");
+    tool(&sandbox, "rm", &["-r", "runs/network-1/blobs"]);
+    let before = sandbox.hashes("runs/network-1");
+    let refused = sandbox.wallaby(&["extend", "runs/network-1", "--epochs", "4"]).finish();
+    refused.expect(2).complains("lacks its partitions");
+    assert_eq!(sandbox.hashes("runs/network-1"), before);
+}
