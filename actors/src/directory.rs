@@ -101,6 +101,13 @@ impl Listing {
     }
 }
 
+/// The gossip values by which this node announces its protocol versions.
+pub(crate) fn own_protocols() -> [(String, String); 2] {
+    let Protocols { oldest, newest } = Protocols::own();
+    let values = [(keys::PROTOCOL, oldest), (keys::PROTOCOL_NEWEST, newest)];
+    values.map(|(key, version)| (key.to_owned(), version.to_string()))
+}
+
 /// The protocol versions that a node announces, once gossip has delivered them.
 pub(crate) fn protocols_of(member: &Member) -> Option<Protocols> {
     let value = |key| member.values.get(key).map(String::as_str);

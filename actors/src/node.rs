@@ -2,6 +2,7 @@
 //! trainers as anywhere, without a port, a secret or others to talk to.
 
 use crate::blobs::BlobStore;
+use crate::directory::own_protocols;
 use crate::directory::{Directory, keys};
 use crate::exchange::Exchange;
 use crate::history::History;
@@ -144,7 +145,7 @@ impl Node {
             name: NAME.to_owned(),
             boot: life.boot,
             address: String::new(),
-            values: [id].into(),
+            values: own_protocols().into_iter().chain([id]).collect(),
         }));
         let leading = Leading {
             name: NAME.to_owned(),

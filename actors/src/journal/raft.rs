@@ -5,6 +5,7 @@ use super::elections::LEASE;
 use super::snapshot::Body;
 use openraft::{Config, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 use std::ops::Range;
 use wallaby_core::ids::Term;
 
@@ -39,9 +40,15 @@ pub(super) struct Group {
     /// The only term in which they may be committed.
     pub(super) term: Term,
     /// The entries in order.
+    #[serde(deserialize_with = "byte_strings")]
     pub(super) entries: Vec<Vec<u8>>,
     /// Earlier records that leave the journal.
     pub(super) useless: Useless,
+}
+
+/// Copies each entry as a whole; serde would read the same bytes one at a time.
+fn byte_strings<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<Vec<u8>>, D::Error> {
+    Ok(Vec::<ByteBuf>::deserialize(from)?.into_iter().map(ByteBuf::into_vec).collect())
 }
 
 /// Records that nobody needs any more who has read enough of the journal.

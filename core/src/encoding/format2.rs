@@ -65,6 +65,12 @@ impl<'a> Upgrade<'a> {
     }
 
     fn value(&mut self, layout: &Layout, depth: u8) -> Result {
+        // The common case: both formats write an integer below 24 as that byte.
+        if let (Layout::Uint, [small @ 0..24, rest @ ..]) = (layout, self.input) {
+            self.output.writer_mut().push(*small);
+            self.input = rest;
+            return Ok(());
+        }
         match layout {
             Layout::Bool => self.copy::<bool>(),
             Layout::Uint => self.copy::<u64>(),

@@ -2,6 +2,8 @@
 
 use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack};
 use crate::raw_data::python;
+use std::collections::BTreeSet;
+use wallaby_actors::journal::read_journal;
 
 fn reads_resumes_and_extends(format: u16, study: &str) {
     let sandbox = unpack(format);
@@ -78,5 +80,16 @@ fn an_unreadable_order_is_reported_and_kept() {
         let refused = sandbox.wallaby(&["resume", "enqueued"]).finish();
         assert_ne!(refused.complains("1.order").complains(words).code(), Some(0));
         assert_eq!(sandbox.list("enqueued/orders").len(), 2);
+    }
+}
+
+#[test]
+fn a_new_run_and_the_newest_fixture_have_records_of_the_newest_format() {
+    let sandbox = unpack(*FORMATS.end());
+    sandbox.run("new", &[]);
+    for run in ["new", "runs/network-1"] {
+        let (records, _) = read_journal(&sandbox.path(run).join("journal.redb")).unwrap();
+        let formats: BTreeSet<u16> = records.iter().map(|(_, bytes)| bytes[0].into()).collect();
+        assert_eq!(formats, [*FORMATS.end()].into(), "{run}");
     }
 }

@@ -9,6 +9,7 @@ use crate::cluster::api::{self, ApiContext};
 use crate::cluster::identity::Identity;
 use crate::cluster::post::Post;
 use crate::cluster::sessions::{Sessions, SessionsArgs};
+use crate::directory::own_protocols;
 use crate::directory::{Directory, keys};
 use crate::lead::Lead;
 use crate::mail::Mail;
@@ -20,7 +21,6 @@ use wallaby_core::encoding::encode;
 use wallaby_links::gossip::{Gossip, GossipArgs};
 use wallaby_links::peers::Peers;
 use wallaby_links::port::Port;
-use wallaby_links::protocol::Protocols;
 use wallaby_links::tls;
 
 /// How many letters may wait for their actor.
@@ -133,11 +133,10 @@ fn gossip(
         (keys::PID.to_owned(), std::process::id().to_string()),
         (keys::SLOTS.to_owned(), args.slots.to_string()),
         (keys::VERSION.to_owned(), args.version.clone()),
-        (keys::PROTOCOL.to_owned(), Protocols::own().oldest.to_string()),
-        (keys::PROTOCOL_NEWEST.to_owned(), Protocols::own().newest.to_string()),
         (keys::NUMERICS.to_owned(), args.numerics.to_string()),
         (keys::MEMORY.to_owned(), args.memory.shares().memory.to_string()),
     ]);
+    values.extend(own_protocols());
     if let Some(web) = &args.web {
         values.insert(keys::WEB.to_owned(), web.clone());
     }
