@@ -33,11 +33,8 @@ pub(super) fn audit(view: &View<'_>) -> Result<u64, JournalError> {
 
 /// Records that nobody needs are removed, so their numbers have gaps; but they are counted.
 fn count_records(view: &View<'_>, extent: &Extent) -> Result<(), JournalError> {
-    let (mut there, mut end) = (0, 0);
-    view.visit(&RECORDS, .., |number, _| {
-        (there, end) = (there + 1, number + 1);
-        Ok(())
-    })?;
+    let there = view.len(&RECORDS)?;
+    let end = view.last(&RECORDS)?.map_or(0, |(number, _)| number + 1);
     if there == extent.kept && end <= extent.records {
         return Ok(());
     }

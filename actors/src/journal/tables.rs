@@ -3,7 +3,9 @@
 //! Decides nothing: neither when to commit, nor what an entry means.
 
 use super::error::{JournalError, Place};
-use redb::{ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{
+    ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction,
+};
 use serde::{Serialize, de::DeserializeOwned};
 use std::ops::{ControlFlow, Range, RangeBounds};
 use std::path::Path;
@@ -95,6 +97,12 @@ impl View<'_> {
     ) -> Result<Vec<(u64, Vec<u8>)>, JournalError> {
         let stored = self.transaction.open_table(table.definition());
         some(self.path, &stored.map_err(|error| self.error(error))?, range, bytes_max)
+    }
+
+    /// How many payloads there are.
+    pub(super) fn len(&self, table: &Numbered) -> Result<u64, JournalError> {
+        let stored = self.transaction.open_table(table.definition());
+        stored.map_err(|error| self.error(error))?.len().map_err(|error| self.error(error))
     }
 
     /// The highest number and its payload.

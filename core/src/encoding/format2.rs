@@ -5,6 +5,7 @@ use super::layouts::VALUE;
 use minicbor::data::Type;
 use minicbor::{Decoder, Encode, Encoder};
 use serde::{Deserialize, Serialize};
+use std::convert::Infallible;
 
 /// Bounds the recursion on untrusted input; above the limit that `Value` itself enforces.
 const DEPTH_MAX: u8 = 16;
@@ -31,11 +32,11 @@ pub enum Layout {
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 pub(super) fn to_cbor(layout: &Layout, input: &[u8]) -> Result<Vec<u8>> {
-    let output = Encoder::new(Vec::with_capacity(input.len() * 3 / 2));
+    let output = Encoder::new(Buffer(Vec::with_capacity(input.len() * 3 / 2)));
     let mut upgrade = Upgrade { input, output };
     upgrade.value(layout, 0)?;
     match upgrade.input.len() {
-        0 => Ok(upgrade.output.into_writer()),
+        0 => Ok(upgrade.output.into_writer().0),
         rest => Err(format!("{rest} bytes too many").into()),
     }
 }
@@ -49,7 +50,20 @@ pub(super) fn from_cbor(layout: &Layout, input: &[u8], output: Vec<u8>) -> Resul
 
 struct Upgrade<'a> {
     input: &'a [u8],
-    output: Encoder<Vec<u8>>,
+    output: Encoder<Buffer>,
+}
+
+/// Unlike minicbor's own writer for `Vec<u8>` this one is inlined, which matters for writes of one byte.
+struct Buffer(Vec<u8>);
+
+impl minicbor::encode::Write for Buffer {
+    type Error = Infallible;
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> std::result::Result<(), Infallible> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
 }
 
 impl<'a> Upgrade<'a> {
@@ -67,7 +81,7 @@ impl<'a> Upgrade<'a> {
     fn value(&mut self, layout: &Layout, depth: u8) -> Result {
         // The common case: both formats write an integer below 24 as that byte.
         if let (Layout::Uint, [small @ 0..24, rest @ ..]) = (layout, self.input) {
-            self.output.writer_mut().push(*small);
+            self.output.writer_mut().0.push(*small);
             self.input = rest;
             return Ok(());
         }
