@@ -11,6 +11,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use wallaby::wallaby_core::record::{Entry, Record};
 use wallaby_actors::cluster::api_types::{Hello, NodeInfo, NodeState, RunningInfo};
+use wallaby_core::record::FORMAT;
 use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
@@ -225,7 +226,7 @@ impl Eye {
     /// Takes in what one node knows of the study; false if it says nothing.
     async fn follow(&self, api: &str) -> bool {
         let known = self.seen().entries.len();
-        let path = format!("/v1/studies/{}/records?from={known}", self.study);
+        let path = format!("/v1/studies/{}/records?from={known}&format={FORMAT}", self.study);
         let Some(records) = get(&self.peers, api, &path).await else { return false };
         let fresh = entries(&records);
         let path = format!("/v1/studies/{}/running", self.study);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use wallaby::wallaby_core::record::Entry;
 use wallaby_actors::cluster::api_types::{Hello, NodeInfo, RunningInfo, StudyInfo};
+use wallaby_core::record::FORMAT;
 use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
@@ -100,7 +101,8 @@ impl Api {
     pub(crate) fn records(&self, node: SocketAddr, study: &str) -> Result<Vec<Entry>, String> {
         let mut entries = Vec::new();
         loop {
-            let path = format!("/v1/studies/{study}/records?from={}", entries.len());
+            let path =
+                format!("/v1/studies/{study}/records?from={}&format={FORMAT}", entries.len());
             let body = self.ask(node, Method::GET, &path)?;
             let records: Vec<Vec<u8>> =
                 postcard::from_bytes(&body).map_err(|error| error.to_string())?;
