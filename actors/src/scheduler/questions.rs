@@ -203,10 +203,7 @@ impl SchedulerState {
             self.take(ClusterEvent::Arrived { node, blob, stamp });
         }
         let manifest = &creation.manifest;
-        let nowhere = manifest
-            .blobs()
-            .filter(|blob| self.leader.coordinator().holders(&blob.digest).is_empty());
-        let missing = nowhere.count();
+        let missing = self.leader.coordinator().data_missing(manifest);
         if missing > 0 {
             let _ = answer.send(Submitted::DataMissing(missing));
             return;

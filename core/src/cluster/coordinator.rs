@@ -3,6 +3,7 @@
 mod causes;
 mod classes;
 mod copies;
+mod drain;
 mod events;
 mod garbage;
 mod host;
@@ -64,6 +65,8 @@ pub struct Coordinator {
     /// Nodes that hold data and are away, those never seen since the term began too: until when
     /// their places are kept.
     absent: Deadlines<NodeId>,
+    /// Nodes that were draining when they were last seen in this term.
+    drained: BTreeSet<NodeId>,
     /// Data that is being uploaded, and until when it is kept.
     reserved: Deadlines<Digest>,
     /// When it is looked where data should lie.
@@ -107,6 +110,7 @@ impl Coordinator {
             names: catalog.members().all().map(|(id, named)| (id, named.name.clone())).collect(),
             hosts: Hosts::default(),
             absent: Deadlines::default(),
+            drained: BTreeSet::new(),
             reserved: Deadlines::default(),
             placements_at: None,
             class_waits: BTreeMap::new(),

@@ -111,7 +111,7 @@ impl World {
         if coordinator.named(&creation.spec.name).is_some() {
             return;
         }
-        if digests.iter().any(|blob| coordinator.holders(blob).is_empty()) {
+        if coordinator.data_missing(&creation.manifest) > 0 {
             self.users.submissions[at] = Submission::Planned(self.now);
             return;
         }

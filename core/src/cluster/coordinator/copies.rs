@@ -333,23 +333,4 @@ impl Coordinator {
         let Some(study) = self.studies.live_one(id) else { return 0 };
         (self.replicas as usize).saturating_sub(self.rooms(&study.class()).len())
     }
-
-    /// Whether a node may go: nothing runs on it, and others that stay have everything that only
-    /// it had.
-    pub fn is_drained(&self, node: NodeId) -> bool {
-        let Some(host) = self.hosts.get(node) else { return true };
-        if self.hosts.iter().all(|(_, host)| host.draining) {
-            // The whole cluster ends, and goes on from its disks.
-            return true;
-        }
-        let is_only_here = |blob: &Digest| {
-            let mut others = self.hosts.holders(blob).filter(|(id, _)| *id != node);
-            !others.any(|(_, other)| !other.draining)
-        };
-        let data = self.studies.live().flat_map(|(_, study)| study.data());
-        let data = data.chain(self.reserved.keys()).copied();
-        let states = self.studies.all().flat_map(|(_, study)| study.states_to_copy());
-        let mut needed = data.chain(states.map(|to_copy| to_copy.state));
-        self.is_idle(node) && !needed.any(|blob| host.holds(&blob) && is_only_here(&blob))
-    }
 }

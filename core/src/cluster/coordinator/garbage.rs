@@ -81,6 +81,11 @@ impl Garbage {
         }
     }
 
+    /// Whether a node has had orders since it last reported what it holds.
+    pub(super) fn awaits_report(&self, node: NodeId) -> bool {
+        self.unsure.contains(&node)
+    }
+
     /// Whether what a node says of a blob is older than an order to remove it.
     pub(super) fn is_released(
         &self,

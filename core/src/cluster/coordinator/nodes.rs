@@ -35,6 +35,7 @@ impl Coordinator {
         }
         self.note(Happening::NodeJoined { node, boot, name }, None);
         self.absent.remove(&node);
+        self.drained.remove(&node);
         let same = self.hosts.meet(node, Host::new(boot, slots, numerics, room, draining));
         self.hosts.leave_news(node, &mut held);
         held.retain(|(blob, stamp)| {
@@ -110,7 +111,8 @@ impl Coordinator {
     }
 
     pub(super) fn node_left(&mut self, node: NodeId, boot: u64) {
-        if self.hosts.get(node).is_some_and(|host| host.boot == boot) {
+        if let Some(host) = self.hosts.get(node).filter(|host| host.boot == boot) {
+            self.drained.extend(host.draining.then_some(node));
             self.hosts.remove(node);
             self.copies.forget_node(node);
             self.garbage.lose(node);
