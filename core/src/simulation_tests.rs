@@ -135,3 +135,34 @@ fn a_study_cancelled_while_paused_leaves_no_checkpoint() {
 fn a_study_cancelled_while_paused_leaves_no_checkpoint_under_a_new_leader() {
     assert!(history(508_073).released > 0);
 }
+
+#[test]
+fn a_study_is_not_accepted_with_data_that_only_a_dismissed_node_has() {
+    for seed in [204_935_231_851_585, 204_935_231_868_813] {
+        assert_eq!(simulate(seed).err(), None);
+    }
+}
+
+#[test]
+fn a_draining_node_stays_while_it_may_have_the_last_copy_of_a_partition() {
+    assert_eq!(simulate(204_935_231_862_957).err(), None);
+}
+
+#[test]
+fn a_draining_node_stays_while_the_other_members_are_unreachable() {
+    assert_eq!(simulate(204_935_231_884_506).err(), None);
+}
+
+#[test]
+fn a_deposed_leader_may_release_a_checkpoint_that_its_trial_has_left_behind() {
+    for seed in [50_985, 71_207, 73_997, 77_135, 83_455] {
+        assert_eq!(simulate(204_935_231_800_000 + seed).err(), None);
+    }
+}
+
+#[test]
+fn wiped_voters_that_are_cut_off_can_found_a_second_cluster() {
+    for seed in [204_935_231_862_130, 204_935_231_890_374] {
+        assert_eq!(founding::found(seed, None), Ok(2));
+    }
+}

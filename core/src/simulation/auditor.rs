@@ -52,7 +52,13 @@ impl World {
                 let last = coordinator.holders(blob).is_empty();
                 let mut studies = coordinator.studies().filter(|_| last);
                 let needing = studies.find(|(_, study)| needs(study, blob));
-                let bared = self.bared_by_the_loss_of(coordinator, blob);
+                // A deposed leader's trials are stale: its successor has trained them further.
+                let bared = if term < self.term {
+                    let studies = self.catalog.studies().map(|(id, listed)| (id, &listed.study));
+                    self.bared_by_the_loss_of(coordinator, studies, blob)
+                } else {
+                    self.bared_by_the_loss_of(coordinator, coordinator.studies(), blob)
+                };
                 let bared = bared.map(|(id, trial)| {
                     format!("{blob} is released on {to}, nothing of {trial} of {id} lies twice")
                 });
@@ -95,16 +101,17 @@ impl World {
     /// A live trial of which this is a checkpoint, and of which nothing lies on two nodes, neither
     /// as far as its leader knows nor in truth. What faults have taken since the leader decided
     /// does not count against it, and a study that was on one node had nobody to give copies to.
-    fn bared_by_the_loss_of(
+    fn bared_by_the_loss_of<'a>(
         &self,
         coordinator: &Coordinator,
+        studies: impl Iterator<Item = (StudyId, &'a Study)>,
         blob: &Digest,
     ) -> Option<(StudyId, TrialId)> {
         let lies_twice = |state: &Digest| {
             let disks = self.machines.iter().filter(|machine| machine.disk.contains(state));
             disks.count() >= 2 || coordinator.holders(state).len() >= 2
         };
-        let studies = coordinator.studies().filter(|(id, _)| !self.lonely.contains(id));
+        let studies = studies.filter(|(id, _)| !self.lonely.contains(id));
         let live = studies.flat_map(|(id, study)| study.active().map(move |trial| (id, trial)));
         let states = |trial: &Trial| {
             let states = trial.checkpoints.iter().map(|checkpoint| checkpoint.state);

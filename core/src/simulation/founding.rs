@@ -149,7 +149,10 @@ impl Beginning {
                 self.live(at);
             }
             let existing = self.journals.values().filter(|journal| journal.exists).count();
-            let possible = self.places.len() / self.voters as usize;
+            // A voter that lost its disk is a new node, which can help to found another cluster.
+            let voters = self.journals.values().filter(|it| it.exists).flat_map(|it| &it.voters);
+            let wiped = voters.filter(|node| self.place_of(**node).is_none()).count();
+            let possible = (self.places.len() + wiped) / self.voters as usize;
             if existing > possible {
                 return Err(format!("{existing} clusters exist, expected at most {possible}"));
             }
