@@ -249,6 +249,7 @@ impl Trial {
         let state = commit.output.state;
         let standing = self.standing(&metrics, is_usable, &spec.objective);
         self.results.push(EpochResult { epoch: self.epoch, metrics, state, standing });
+        self.undone_best.take_if(|undone| self.results.last() == Some(undone));
         self.undecided = true;
         let new = value.map(|value| Best { epoch: self.epoch, value, loss, state });
         if new.is_some_and(|new| self.best.is_none_or(|old| new.compare(&old, *direction).is_lt()))
