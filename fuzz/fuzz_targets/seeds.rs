@@ -67,7 +67,7 @@ fn creation(sampler: SamplerKind) -> Creation {
     let mut spec = Spec::new("study", space, 4, 2);
     spec.search.sampler = sampler;
     spec.search.policy = PolicyKind::Asha { min_epochs: 1, eta: 3 };
-    spec.model = [("dropout".to_owned(), Value::Float(0.5))].into();
+    spec.models.0 = vec![[("dropout".to_owned(), Value::Float(0.5))].into()];
     spec.order = Order::Free;
     let (partitions, validation) = (vec![blob("0"), blob("1")], blob("validation"));
     let manifest = Manifest { partitions, validation, test: None, problem: "{}".to_owned() };
