@@ -2,11 +2,11 @@
 //! bytes reach it only after everything else has been read.
 #![no_main]
 
-use wallaby_train::weights_only;
+use wallaby_train::{exported, kept_files};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    if let Ok(weights) = weights_only(bytes) {
-        assert_eq!(weights_only(bytes).expect("as before"), weights);
-        assert!(weights_only(&weights).is_err(), "weights alone are no checkpoint");
+    assert_eq!(kept_files(bytes), kept_files(bytes));
+    if let Ok(model) = exported(bytes) {
+        assert_eq!(exported(bytes).expect("as before"), model);
     }
 });
