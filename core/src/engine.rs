@@ -19,22 +19,25 @@ mod full_nodes;
 mod losses;
 mod nodes;
 mod records;
+mod residents;
 mod results;
 mod retention;
 mod running;
 mod standstill;
 mod suggestions;
+mod timeouts;
 mod under_way;
 
 pub use bounds::{Bounds, StateToCopy};
 pub use command::{Command, Start};
-pub use decisions::{Deviation, check_decisions};
+pub use decisions::{Deviation, check_decisions, first_config};
 pub use event::{Event, Try};
 pub use full_nodes::FULL_MILLIS;
 pub use losses::STALL_MILLIS_MAX;
-pub use results::{PANICS_MAX, UNUSABLE_MAX};
+pub use results::{KILLS_MAX, PANICS_MAX, UNUSABLE_MAX};
 pub use running::LEASE_MILLIS_MAX;
 
+use crate::deadlines::Deadlines;
 use crate::hop::Planner;
 use crate::ids::{Digest, Moment, Seq, SlotId, Term, TrialId};
 use crate::invariants::{Auditor, Violation};
@@ -49,6 +52,7 @@ use costs::Costs;
 use deaths::Deaths;
 use full_nodes::FullNodes;
 use records::Records;
+use residents::Residents;
 use running::Running;
 use std::collections::VecDeque;
 use suggestions::Suggestions;
@@ -69,6 +73,9 @@ pub struct Engine {
     view: View,
     records: Records,
     running: Running,
+    residents: Residents,
+    /// When running units exceed `budget.trial_timeout`.
+    timeouts: Deadlines<SlotId>,
     under_way: UnderWay,
     planner: Planner,
     costs: Costs,
@@ -110,6 +117,8 @@ impl Engine {
             auditor: Auditor::new(&study, recorded),
             checkpoints: Checkpoints::of(&study),
             deaths: Deaths::of(&study),
+            residents: Residents::new(&study, now),
+            timeouts: Deadlines::default(),
             study,
             term,
             attempts: 0,
@@ -163,11 +172,17 @@ impl Engine {
     /// engine tells it [`Event::Ticked`] then, or soon after; before, that has no effect. `None` if
     /// only events can change anything.
     pub fn wake_at(&self) -> Option<Moment> {
-        let always = [self.running.next_silent(), self.full.next(), self.pause_ends];
+        let always =
+            [self.running.next_silent(), self.full.next(), self.pause_ends, self.timeouts.next()];
         let open = self.is_open().then(|| {
             let nodes = !self.view.is_empty();
             let missing = self.under_way.next_missing().filter(|_| nodes);
-            [self.planner.wake_at(), missing, self.stall_ends(), self.time_ends()]
+            [
+                self.residents.awaited_until.or(self.planner.wake_at()),
+                missing,
+                self.stall_ends(),
+                self.time_ends(),
+            ]
         });
         always.into_iter().chain(open.into_iter().flatten()).flatten().min()
     }
@@ -231,7 +246,9 @@ impl Engine {
                 self.record(Record::ConfigEnqueued { config });
             }
             Event::BudgetWanted(budget) => self.change_budget(budget),
+            Event::RetryWanted(trials) => self.retry(&trials),
             Event::Ticked => {
+                self.stop_overdue_units();
                 self.end_leases();
                 self.give_up_missing();
                 self.reopen_full_nodes();
@@ -269,7 +286,7 @@ impl Engine {
     fn record(&mut self, record: Record) {
         let entry = Entry { at: self.now, record };
         self.audit(|auditor| auditor.observe_entry(&entry));
-        let pinned = self.pinned();
+        let (pinned, outranked) = (self.pinned(), self.may_be_outranked(&entry.record));
         self.study.apply(&entry).expect("the engine decides only what fits the study");
         let (study, view) = (&self.study, &self.view);
         let changes = matches!(
@@ -277,6 +294,7 @@ impl Engine {
             Record::UnitCommitted(Commit { unit: Unit { step: Step::Validate, .. }, .. })
                 | Record::TrialEnded { .. }
                 | Record::TrialRolledBack { .. }
+                | Record::TrialRetried { .. }
                 | Record::BudgetChanged { .. }
         );
         if changes {
@@ -286,12 +304,16 @@ impl Engine {
             Record::UnitCommitted(commit) => (Some(commit.unit.trial), false),
             Record::TrialEnded { trial, .. }
             | Record::TrialProposed { trial, from: Some(_), .. } => (Some(*trial), false),
-            Record::TrialRolledBack { trial, .. } => (Some(*trial), true),
+            Record::TrialRolledBack { trial, .. } | Record::TrialRetried { trial } => {
+                (Some(*trial), true)
+            }
             _ => (None, false),
         };
         let brings_states = matches!(
             entry.record,
-            Record::BudgetChanged { .. } | Record::TrialProposed { from: Some(_), .. }
+            Record::BudgetChanged { .. }
+                | Record::TrialRetried { .. }
+                | Record::TrialProposed { from: Some(_), .. }
         );
         let seq = self.records.push(entry);
         if brings_states {
@@ -302,10 +324,22 @@ impl Engine {
                 self.checkpoints.update(study, trial, seq, view);
             }
         }
+        for trial in outranked {
+            self.checkpoints.update(study, trial, seq, view);
+        }
         match trial {
             Some(trial) if rolled_back => self.checkpoints.roll_back(study, trial, view),
             Some(trial) => self.checkpoints.update(study, trial, seq, view),
             None => {}
+        }
+    }
+
+    /// The top trials whose best checkpoints this record may release.
+    fn may_be_outranked(&self, record: &Record) -> Vec<TrialId> {
+        match record {
+            Record::TrialEnded { .. } => self.study.top.last().copied().into_iter().collect(),
+            Record::StudyEnded { .. } => self.study.top.clone(),
+            _ => Vec::new(),
         }
     }
 

@@ -11,6 +11,8 @@ mod leader;
 mod losses;
 #[path = "engine_tests/pauses.rs"]
 mod pauses;
+#[path = "engine_tests/programs.rs"]
+mod programs;
 #[path = "engine_tests/results.rs"]
 mod results;
 #[path = "engine_tests/retention.rs"]
@@ -54,7 +56,7 @@ fn go_on(slot: SlotId, unit: Unit, fence: Fence, input: Digest, source: u64) -> 
 
 fn start_of(attempt: Try, source: Option<NodeId>) -> Command {
     let (config, closes_epoch) = (Default::default(), false);
-    Command::StartUnit(Start { attempt, source, config, closes_epoch })
+    Command::StartUnit(Start { attempt, source, config, closes_epoch, epochs: None })
 }
 
 /// The same order, for the last partition of an epoch.

@@ -151,6 +151,11 @@ impl Planner {
         self.ready.get(trial)?.home
     }
 
+    /// The lowest-numbered trial that waits for a slot.
+    pub fn first_ready(&self) -> Option<TrialId> {
+        self.ready.candidates().next().map(|candidate| candidate.trial)
+    }
+
     /// The ready trials whose newest checkpoint is on `node`.
     pub fn placed_on(&self, node: NodeId) -> Vec<TrialId> {
         let all = self.ready.candidates().chain(self.incoming.values());
@@ -232,6 +237,19 @@ impl Planner {
         }
         self.slots.note_waiting(!self.ready.is_empty(), situation.now);
         None
+    }
+
+    /// [`Planner::next`] for trials that will keep their slot, so that waiting for a particular node
+    /// never pays: the first in line starts on the node with the most idle slots.
+    pub fn next_in_line(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
+        self.line_up(situation);
+        let choices = situation.view.nodes().filter_map(|(id, node)| {
+            let slot = self.slots.first_idle(id)?;
+            let first = self.ready.first_for(node.offer.steps(), situation.deferred_too)?;
+            Some((self.slots.idle_at(id), slot, first.candidate.trial))
+        });
+        let (_, slot, trial) = choices.max()?;
+        Some(self.assign(trial, slot, situation))
     }
 
     /// When [`Planner::next`] may give something although nothing has happened.

@@ -122,7 +122,9 @@ impl Accepts {
                 format!("a number {start} {low}{end}")
             }
             Accepts::Text => "a text".to_owned(),
-            Accepts::Any => "a number, a text, true, false or a list of them".to_owned(),
+            Accepts::Any => {
+                "a number, a text, true, false, { none = true } or a list of them".to_owned()
+            }
             Accepts::Words(words) => format!("one of {}", words.join(", ")),
             Accepts::Ints { low, high, length } => {
                 format!("a list of at most {length} whole numbers from {low} to {high}")

@@ -145,6 +145,13 @@ pub enum Record {
         #[n(0)]
         cause: Conclusion,
     },
+    /// A failed trial runs again: from its checkpoint if that was kept, else from its start.
+    #[n(13)]
+    TrialRetried {
+        /// The trial.
+        #[n(0)]
+        trial: TrialId,
+    },
 }
 
 /// What a study is made of.
@@ -183,6 +190,10 @@ pub struct Manifest {
     /// What the data asks of a model, opaque to core.
     #[n(3)]
     pub problem: String,
+    /// The archive of the project, unless it runs in place.
+    #[n(4)]
+    #[serde(skip)]
+    pub code: Option<Blob>,
 }
 
 impl Manifest {
@@ -191,9 +202,14 @@ impl Manifest {
         self.partitions.iter().chain(self.shared())
     }
 
-    /// What every node has: the validation rows, and those of the test.
+    /// What every node has: the validation rows, those of the test, and the code.
     pub fn shared(&self) -> impl Iterator<Item = &Blob> {
-        [&self.validation].into_iter().chain(&self.test)
+        [&self.validation].into_iter().chain(&self.test).chain(&self.code)
+    }
+
+    /// The blobs that can be rebuilt from the data source: all but the code.
+    pub fn data(&self) -> impl Iterator<Item = &Blob> {
+        self.partitions.iter().chain([&self.validation]).chain(&self.test)
     }
 }
 
@@ -277,6 +293,9 @@ pub enum Pause {
     /// No living node can use its storage.
     #[n(3)]
     StorageBroken(#[n(0)] String),
+    /// A source file is not what the study started with.
+    #[n(4)]
+    CodeChanged(#[n(0)] String),
 }
 
 /// Why a study is over.
@@ -297,6 +316,9 @@ pub enum Conclusion {
     /// Somebody cancelled it.
     #[n(4)]
     Cancelled,
+    /// A trial failed with [`Failure::Misread`] before any completed. No value counts.
+    #[n(5)]
+    Misread,
 }
 
 /// Bytes that are not a record.
@@ -344,6 +366,7 @@ mod tests {
             bytes: 5,
             metrics: [("loss".to_owned(), 0.25)].into(),
             millis: 7,
+            program: None,
         };
         let commit = Commit {
             unit,

@@ -91,6 +91,7 @@ fn creation(spec: Spec) -> Creation {
         validation: blob("validation"),
         test: None,
         problem: String::new(),
+        code: None,
     };
     Creation {
         spec,
@@ -175,7 +176,10 @@ impl World<'_> {
         self.busy += millis;
         self.plan(
             millis,
-            Event::UnitFinished(attempt, Output { state, bytes: 1, metrics, millis }),
+            Event::UnitFinished(
+                attempt,
+                Output { state, bytes: 1, metrics, millis, program: None },
+            ),
         );
     }
 

@@ -83,6 +83,8 @@ pub struct Outcome {
     pub abandoned: u64,
     /// Processes that a unit has taken down.
     pub crashes: u64,
+    /// Epochs that restarted programs trained again.
+    pub repeated_epochs: u64,
     /// Virtual time until the end of the last study, in milliseconds.
     pub millis: u64,
 }
@@ -106,6 +108,7 @@ impl std::ops::AddAssign for Outcome {
         self.bare += other.bare;
         self.abandoned += other.abandoned;
         self.crashes += other.crashes;
+        self.repeated_epochs += other.repeated_epochs;
         self.millis += other.millis;
     }
 }

@@ -44,12 +44,17 @@ fn calm(trials: u32, epochs: u32) -> Scenario {
         at: 0,
         checkpoint_millis: 10,
         partition_millis: 100,
+        program: None,
     }];
     scenario
 }
 
 fn history_of(seed: u64, scenario: &Scenario) -> Outcome {
     run(seed, scenario.clone(), None).unwrap_or_else(|failed| panic!("{failed}"))
+}
+
+fn named(seed: u64) -> Outcome {
+    history_of(seed, &Scenario::draw_without_programs(seed))
 }
 
 const MINUTE: u64 = 60_000;
@@ -113,50 +118,50 @@ fn a_cluster_is_founded_once_whatever_its_nodes_see() {
 
 #[test]
 fn a_pbt_successor_starts_from_the_retrained_state_of_a_donor_that_lost_two_checkpoints() {
-    assert!(history(505_262).rollbacks > 0);
+    assert!(named(505_262).rollbacks > 0);
 }
 
 #[test]
 fn a_pbt_successor_starts_from_the_retrained_state_of_a_donor_that_restarted_from_scratch() {
-    assert!(history(507_070).rollbacks > 0);
+    assert!(named(507_070).rollbacks > 0);
 }
 
 #[test]
 fn a_pbt_successor_starts_from_the_retrained_state_of_a_donor_that_was_rolled_back_four_times() {
-    assert!(history(507_589).rollbacks > 0);
+    assert!(named(507_589).rollbacks > 0);
 }
 
 #[test]
 fn a_study_cancelled_while_paused_leaves_no_checkpoint() {
-    assert!(history(502_263).released > 0);
+    assert!(named(502_263).released > 0);
 }
 
 #[test]
 fn a_study_cancelled_while_paused_leaves_no_checkpoint_under_a_new_leader() {
-    assert!(history(508_073).released > 0);
+    assert!(named(508_073).released > 0);
 }
 
 #[test]
 fn a_study_is_not_accepted_with_data_that_only_a_dismissed_node_has() {
     for seed in [204_935_231_851_585, 204_935_231_868_813] {
-        assert_eq!(simulate(seed).err(), None);
+        assert!(named(seed).studies > 0);
     }
 }
 
 #[test]
 fn a_draining_node_stays_while_it_may_have_the_last_copy_of_a_partition() {
-    assert_eq!(simulate(204_935_231_862_957).err(), None);
+    assert!(named(204_935_231_862_957).studies > 0);
 }
 
 #[test]
 fn a_draining_node_stays_while_the_other_members_are_unreachable() {
-    assert_eq!(simulate(204_935_231_884_506).err(), None);
+    assert!(named(204_935_231_884_506).studies > 0);
 }
 
 #[test]
 fn a_deposed_leader_may_release_a_checkpoint_that_its_trial_has_left_behind() {
     for seed in [50_985, 71_207, 73_997, 77_135, 83_455] {
-        assert_eq!(simulate(204_935_231_800_000 + seed).err(), None);
+        assert!(named(204_935_231_800_000 + seed).studies > 0);
     }
 }
 
@@ -164,5 +169,33 @@ fn a_deposed_leader_may_release_a_checkpoint_that_its_trial_has_left_behind() {
 fn wiped_voters_that_are_cut_off_can_found_a_second_cluster() {
     for seed in [204_935_231_862_130, 204_935_231_890_374] {
         assert_eq!(founding::found(seed, None), Ok(2));
+    }
+}
+
+#[test]
+fn without_faults_programs_repeat_no_epoch_even_on_unequal_nodes_beside_another_study() {
+    use crate::spec::PolicyKind::{self, Asha, Median};
+    for policy in [
+        PolicyKind::None,
+        Asha { min_epochs: 1, eta: 2 },
+        Median { grace_epochs: 1, min_trials: 2 },
+    ] {
+        let mut scenario = calm(4, 2);
+        scenario.machines.iter_mut().for_each(|machine| machine.slots = 3);
+        scenario.machines[0].slowness = 4.0;
+        let (other, program) = (scenario.studies[0].clone(), Some(Default::default()));
+        scenario.studies.push(StudyPlan {
+            trials: 24,
+            epochs: 20,
+            partitions: 1,
+            spread: 3,
+            kind: 1,
+            policy,
+            program,
+            ..other
+        });
+        for seed in 0..5 {
+            assert_eq!(history_of(seed, &scenario).repeated_epochs, 0, "{policy:?}, seed {seed}");
+        }
     }
 }

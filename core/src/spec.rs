@@ -11,6 +11,7 @@ pub use check::{
 use crate::constraint::Constraint;
 use crate::models::Models;
 use crate::policy::Population;
+use crate::program::ProgramSpec;
 use crate::search::MAX_DIMENSIONS;
 use crate::space::Space;
 use crate::value::Config;
@@ -48,6 +49,29 @@ pub struct Spec {
     /// In which order a trial meets the partitions.
     #[n(8)]
     pub order: Order,
+    /// Which of a trial's values ranks it; `None` for its best epoch.
+    #[n(9)]
+    #[serde(skip)]
+    pub ranking: Option<Ranking>,
+    /// The best checkpoints of so many top trials are kept; `None` keeps only the winner's.
+    #[n(10)]
+    #[serde(skip)]
+    pub keep: Option<u32>,
+    /// `None` for built-in models, and before format 3.
+    #[n(11)]
+    #[serde(skip)]
+    pub program: Option<ProgramSpec>,
+}
+
+/// Ranks a trial by how it finishes. Completed trials then rank before those that were cut short.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub enum Ranking {
+    /// The last epoch.
+    #[n(0)]
+    Last,
+    /// The function's return value; without one, the best epoch.
+    #[n(1)]
+    Returned,
 }
 
 impl Spec {
@@ -63,6 +87,9 @@ impl Spec {
             limits: Vec::new(),
             budget: Budget::new(trials, epochs),
             order: Order::Rotation,
+            ranking: None,
+            keep: None,
+            program: None,
         }
     }
 
@@ -82,6 +109,11 @@ impl Spec {
         }
         let budget = self.budget.trials.map(u64::from);
         budget.into_iter().chain(grid).min().unwrap_or(0)
+    }
+
+    /// See [`ProgramSpec::keeps_slots`].
+    pub fn keeps_slots(&self) -> bool {
+        self.program.as_ref().is_some_and(|program| program.keeps_slots)
     }
 
     /// All objectives, the first first.
@@ -396,6 +428,9 @@ pub struct Budget {
     /// A unit that makes no progress for so long counts as hung; one whose duration is known, sooner.
     #[n(5)]
     pub stall_seconds: u32,
+    /// A trial fails once it has trained for so many seconds.
+    #[n(6)]
+    pub trial_timeout_seconds: Option<u64>,
 }
 
 impl Budget {
@@ -408,6 +443,7 @@ impl Budget {
             compute_seconds: None,
             target: None,
             stall_seconds: STALL_SECONDS,
+            trial_timeout_seconds: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A study as the journal tells it: a fold over records and nothing else.
 //! A record that contradicts the records before it is refused and named, never half applied.
 
+mod outcomes;
 pub mod standings;
 mod summary;
 
@@ -12,7 +13,7 @@ use crate::trial::{Best, Trial};
 use crate::unit::{Failure, Step};
 use crate::value::Config;
 use standings::Standings;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use thiserror::Error;
 
 /// Where a study stands.
@@ -70,12 +71,20 @@ pub struct Study {
     pub enqueued: VecDeque<Config>,
     /// How many trials there are whose configurations somebody wanted.
     pub wanted: u32,
+    /// Recorded epochs that were trained again, after a restart or a rollback.
+    pub repeated_epochs: u64,
+    /// Warnings about users' programs, with the trials that caused each.
+    pub warnings: BTreeMap<String, BTreeSet<TrialId>>,
+    /// The ended trials whose best checkpoints are kept, best first.
+    pub(crate) top: Vec<TrialId>,
+    /// See [`Conclusion::Misread`].
+    pub(crate) is_misread: bool,
     /// What trials came to at each epoch, from the first.
     standings: Vec<Standings>,
     /// The last units that were lost, the oldest first.
     losses: VecDeque<Loss>,
     /// The trial with the best objective.
-    best: Option<TrialId>,
+    best: Option<(TrialId, Best)>,
     /// The moment of the last record that counts for `active_millis`.
     clock: Option<Moment>,
 }
@@ -124,6 +133,10 @@ impl Study {
         Self {
             enqueued: creation.spec.search.first.iter().cloned().collect(),
             wanted: 0,
+            repeated_epochs: 0,
+            warnings: BTreeMap::new(),
+            top: Vec::new(),
+            is_misread: false,
             creation,
             trials: Vec::new(),
             phase: Phase::Running,
@@ -205,7 +218,7 @@ impl Study {
 
     /// The best trial and its best epoch.
     pub fn best(&self) -> Option<(TrialId, Best)> {
-        self.best.and_then(|id| Some((id, self.trial(id)?.best?)))
+        self.best
     }
 
     /// All trials, best first; those without a validated epoch last, by number.
@@ -232,7 +245,10 @@ impl Study {
     pub fn apply(&mut self, entry: &Entry) -> Result<(), Contradiction> {
         let outlives = matches!(
             entry.record,
-            Record::TermBegan { .. } | Record::BudgetChanged { .. } | Record::ConfigEnqueued { .. }
+            Record::TermBegan { .. }
+                | Record::BudgetChanged { .. }
+                | Record::ConfigEnqueued { .. }
+                | Record::TrialRetried { .. }
         );
         if matches!(self.phase, Phase::Ended(_)) && !outlives {
             return Err(Contradiction::Ended);
@@ -276,12 +292,17 @@ impl Study {
             }
             Record::TrialEnded { trial, end } => {
                 self.live(*trial, record)?.finish(end.clone());
+                self.rank_ended(*trial);
             }
+            Record::TrialRetried { trial } => self.retry(*trial)?,
             Record::StudyPaused { cause } => self.phase = Phase::Paused(cause.clone()),
             Record::StudyResumed => self.phase = Phase::Running,
             Record::StudyEnded { cause } => {
                 self.phase = Phase::Ended(*cause);
                 self.unpin(Epoch(u32::MAX));
+                if *cause == Conclusion::Misread {
+                    self.discard_all_results();
+                }
             }
         }
         Ok(())
@@ -382,22 +403,9 @@ impl Study {
         }
         self.commits += 1;
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
+        self.note_program_output(commit);
         self.consider(id);
         Ok(())
-    }
-
-    /// Keeps `best` up to date after a change of one trial's best epoch for the better.
-    fn consider(&mut self, id: TrialId) {
-        let best = |id: TrialId| self.trial(id).and_then(|trial| trial.best);
-        let direction = self.creation.spec.objective.direction;
-        let Some(new) = best(id) else { return };
-        let beaten = match self.best.and_then(best) {
-            None => true,
-            Some(old) => new.compare(&old, direction).then(Some(id).cmp(&self.best)).is_lt(),
-        };
-        if beaten {
-            self.best = Some(id);
-        }
     }
 
     fn decide(
@@ -432,14 +440,10 @@ impl Study {
                 why: "no checkpoint of that progress is kept".to_owned(),
             });
         }
-        let (trial, objective) = (&mut self.trials[id.0 as usize], &self.creation.spec.objective);
-        let undone = self.standings.iter_mut().zip((1..).map(Epoch)).skip_while(|it| it.1 < epoch);
-        for (all, epoch) in undone {
-            if let Some(standing) = trial.standing_at(epoch) {
-                all.remove(standing, objective.direction);
-            }
-        }
-        trial.roll_back(epoch, visited);
+        let undone = trial.results.iter().filter(|result| result.epoch >= epoch).count();
+        self.repeated_epochs += undone as u64;
+        self.remove_standings(id, epoch);
+        self.trials[id.0 as usize].roll_back(epoch, visited);
         Ok(())
     }
 

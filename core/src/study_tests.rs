@@ -53,7 +53,13 @@ fn a_hand_made_journal_gives_the_study_it_tells_of() {
     assert_eq!(trial.results.len(), 1);
     assert_eq!(trial.results[0].metrics["loss"], 0.5);
     assert_eq!(trial.results[0].metrics["train_loss"], 0.5, "the mean of 0.75 and 0.25");
-    let best = Best { epoch: Epoch(1), value: 0.5, loss: 0.5, state: state(1, 1, 2) };
+    let best = Best {
+        epoch: Epoch(1),
+        value: 0.5,
+        loss: 0.5,
+        state: state(1, 1, 2),
+        is_provisional: false,
+    };
     assert_eq!(study.best(), Some((TrialId(1), best)));
 }
 
@@ -156,7 +162,13 @@ fn a_trial_counts_with_its_best_epoch_and_of_equal_ones_with_the_earlier() {
         records.extend(epoch_of(0, epoch, 1, loss));
     }
     let study = study(creation(1, 9, 1), records);
-    let best = Best { epoch: Epoch(2), value: 0.25, loss: 0.25, state: state(0, 2, 1) };
+    let best = Best {
+        epoch: Epoch(2),
+        value: 0.25,
+        loss: 0.25,
+        state: state(0, 2, 1),
+        is_provisional: false,
+    };
     assert_eq!(study.best(), Some((TrialId(0), best)));
 }
 

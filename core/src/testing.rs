@@ -20,6 +20,7 @@ pub(crate) fn creation(trials: u32, epochs: u32, partitions: u32) -> Creation {
         validation: blob("validation".to_owned()),
         test: None,
         problem: String::new(),
+        code: None,
     };
     Creation {
         spec,
@@ -70,7 +71,7 @@ pub(crate) fn left(node: u64, boot: u64) -> Event {
 /// A result over ten rows, of a unit that took 100 ms.
 pub(crate) fn output(state: Digest, loss: f64) -> Output {
     let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), 10.0)]);
-    Output { state, bytes: 5, metrics, millis: 100 }
+    Output { state, bytes: 5, metrics, millis: 100, program: None }
 }
 
 pub(crate) fn attempt(slot: SlotId, unit: Unit, fence: Fence, input: Option<Digest>) -> Try {

@@ -1,14 +1,18 @@
 //! One trial as the journal tells it: configuration, progress, checkpoints, results.
 //! Changed only by folding records; says what may come next but never chooses.
 
+mod ranking;
+
+pub use ranking::Best;
+
 use crate::ids::{Digest, Epoch, Fence, NodeId, PartitionId, TrialId};
+use crate::program::Exit;
 use crate::record::{Commit, Decision, End};
-use crate::spec::{Direction, Objective, Spec};
+use crate::spec::{Objective, Spec};
 use crate::study::standings::Standing;
 use crate::trouble::{Others, Trouble};
 use crate::unit::{Failure, Metrics, Step, Unit};
 use crate::value::Config;
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 /// How many of its newest checkpoints a trial remembers; the leader decides which of them are kept.
@@ -54,26 +58,6 @@ pub struct EpochResult {
     pub standing: Option<Standing>,
 }
 
-/// The best epoch of a trial by the study's objective.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Best {
-    /// Which epoch; the earlier of equals.
-    pub epoch: Epoch,
-    /// The objective there.
-    pub value: f64,
-    /// The loss of the validation there, which decides between equals; infinite if none was reported.
-    pub loss: f64,
-    /// The state there.
-    pub state: Digest,
-}
-
-impl Best {
-    /// The better one first.
-    pub fn compare(&self, other: &Self, direction: Direction) -> Ordering {
-        direction.compare(self.value, other.value).then(self.loss.total_cmp(&other.loss))
-    }
-}
-
 /// A trial.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Trial {
@@ -96,7 +80,7 @@ pub struct Trial {
     pub pinned: Vec<Checkpoint>,
     /// Validated epochs, in order.
     pub results: Vec<EpochResult>,
-    /// The best of them.
+    /// What ranks it.
     pub best: Option<Best>,
     /// Whether the current epoch is validated and waits for the policy.
     pub undecided: bool,
@@ -109,8 +93,18 @@ pub struct Trial {
     pub failed: Option<Fence>,
     /// The newest state ever committed: what the trial ends with.
     pub last_state: Option<Digest>,
-    /// The result of `best`, if a rollback has removed it from `results`.
-    undone_best: Option<EpochResult>,
+    /// How its program finished, once it has.
+    pub exit: Option<Exit>,
+    /// How long its units have run since it was proposed or retried.
+    pub compute_millis: u64,
+    /// Its best epoch, whatever ranks it.
+    pub(crate) peak: Option<Best>,
+    /// The checkpoint of `best`, while the trial runs or is among [`Spec::keep`].
+    pub(crate) kept_best: Option<Checkpoint>,
+    /// Whether it is a program that can continue from a checkpoint.
+    pub(crate) resumable: bool,
+    /// The result of `best` where `results` lacks it: after a rollback, or a return value.
+    best_override: Option<EpochResult>,
     /// Mean loss and rows of each visit of this epoch.
     losses: Vec<(f64, f64)>,
     /// Visits and losses of the epoch before, to which the trial may have to roll back.
@@ -136,7 +130,12 @@ impl Trial {
             troubles: BTreeMap::new(),
             failed: None,
             last_state: None,
-            undone_best: None,
+            exit: None,
+            compute_millis: 0,
+            peak: None,
+            kept_best: None,
+            resumable: false,
+            best_override: None,
             losses: Vec::new(),
             earlier: Default::default(),
         }
@@ -168,7 +167,7 @@ impl Trial {
     /// The metrics of the best checkpoint. An epoch that was retrained may have given other ones.
     pub fn best_result(&self) -> Option<&EpochResult> {
         let best = self.best?;
-        self.undone_best.iter().chain(&self.results).find(|result| result.epoch == best.epoch)
+        self.best_override.iter().chain(&self.results).find(|result| result.epoch == best.epoch)
     }
 
     /// The checkpoint that the next unit starts from; `None` for the untrained state.
@@ -214,6 +213,7 @@ impl Trial {
     /// Takes in a result that [`Trial::objection`] has no objection to.
     pub(crate) fn commit(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
         self.troubles.remove(&commit.unit);
+        self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         match commit.unit.step {
             Step::Train(partition) => self.commit_training(partition, commit),
             Step::Validate => self.commit_validation(commit, spec, loss_breaks_ties),
@@ -222,6 +222,9 @@ impl Trial {
 
     fn commit_training(&mut self, partition: PartitionId, commit: &Commit) {
         let metric = |name: &str| commit.output.metrics.get(name).copied().unwrap_or(0.0);
+        if let Some(program) = &commit.output.program {
+            (self.exit, self.resumable) = (program.exit.clone(), program.resumable);
+        }
         self.visited.push(partition);
         self.losses.push((metric("loss"), metric("rows")));
         self.last_state = Some(commit.output.state);
@@ -240,22 +243,13 @@ impl Trial {
         if let Some(loss) = self.training_loss() {
             metrics.insert("train_loss".to_owned(), loss);
         }
-        let Objective { metric, direction } = &spec.objective;
-        let is_usable =
-            spec.limits.iter().all(|it| it.holds(&|name| metrics.get(name).map(|it| (*it).into())));
-        let value = metrics.get(metric.as_str()).copied().filter(|_| is_usable);
-        let loss =
-            metrics.get("loss").copied().filter(|_| loss_breaks_ties).unwrap_or(f64::INFINITY);
+        let is_usable = ranking::is_within_limits(&metrics, spec);
         let state = commit.output.state;
         let standing = self.standing(&metrics, is_usable, &spec.objective);
         self.results.push(EpochResult { epoch: self.epoch, metrics, state, standing });
-        self.undone_best.take_if(|undone| self.results.last() == Some(undone));
+        self.best_override.take_if(|undone| self.results.last() == Some(undone));
         self.undecided = true;
-        let new = value.map(|value| Best { epoch: self.epoch, value, loss, state });
-        if new.is_some_and(|new| self.best.is_none_or(|old| new.compare(&old, *direction).is_lt()))
-        {
-            (self.best, self.undone_best) = (new, None);
-        }
+        self.rank_epoch(spec, loss_breaks_ties);
     }
 
     /// Remembers the newest checkpoints and the newest one of an earlier epoch: the state that this
@@ -283,10 +277,34 @@ impl Trial {
     }
 
     /// The checkpoints that stay when the trial has ended: others may go on from them, and it itself if
-    /// the study gets more epochs.
+    /// the study gets more epochs or it is retried. A top trial also keeps its best one.
     pub fn lasting(&self) -> impl Iterator<Item = &Checkpoint> {
-        let may_go_on = matches!(self.end, Some(End::Completed | End::OutOfBudget));
-        self.pinned.iter().chain(self.newest().filter(|_| may_go_on))
+        let keeps_newest = match self.end {
+            None => false,
+            Some(End::Completed | End::OutOfBudget) => true,
+            Some(_) => self.resumes_on_retry() || self.kept_best.is_some(),
+        };
+        self.pinned.iter().chain(&self.kept_best).chain(self.newest().filter(|_| keeps_newest))
+    }
+
+    /// Whether it has failed and can run again. A successor in a population has lost its start.
+    pub fn can_retry(&self) -> bool {
+        matches!(self.end, Some(End::Failed(_))) && self.from.is_none()
+    }
+
+    pub(crate) fn resumes_on_retry(&self) -> bool {
+        self.can_retry() && self.resumable && !self.results.is_empty()
+    }
+
+    /// Runs a failed trial again.
+    pub(crate) fn retry(&mut self) {
+        if self.resumes_on_retry() {
+            self.compute_millis = 0;
+            self.reopen();
+        } else {
+            let config = std::mem::take(&mut self.config);
+            *self = Self { failed: self.failed, ..Self::new(self.id, config) };
+        }
     }
 
     /// What the trial is compared by after one more epoch. A model that breaks the study's limits is
@@ -344,7 +362,7 @@ impl Trial {
     pub fn may_go_on(&self, epochs: u32) -> bool {
         match self.end {
             Some(End::OutOfBudget) => true,
-            Some(End::Completed) => self.last_epoch().0 < epochs,
+            Some(End::Completed) => self.last_epoch().0 < epochs && self.exit.is_none(),
             _ => false,
         }
     }
@@ -355,9 +373,13 @@ impl Trial {
         if !self.may_go_on(epochs) {
             return false;
         }
+        self.reopen();
+        true
+    }
+
+    fn reopen(&mut self) {
         self.end = None;
         self.undecided = self.results.last().is_some_and(|result| result.epoch == self.epoch);
-        true
     }
 
     /// Takes in that a try has failed.
@@ -407,7 +429,7 @@ impl Trial {
         self.losses.truncate(visited as usize);
         self.undecided = false;
         if let Some(undone) = self.best_result().filter(|result| result.epoch >= epoch) {
-            self.undone_best = Some(undone.clone());
+            self.best_override = Some(undone.clone());
         }
         self.results.retain(|result| result.epoch < epoch);
     }

@@ -2,6 +2,7 @@
 //! Names a unit, what comes out of it, and how it can fail.
 
 use crate::ids::{Digest, Epoch, PartitionId, TrialId};
+use crate::program::ProgramOutput;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -69,6 +70,17 @@ pub struct Output {
     /// How long the unit ran.
     #[n(3)]
     pub millis: u64,
+    /// Set by commands and functions.
+    #[n(4)]
+    #[serde(skip)]
+    pub program: Option<Box<ProgramOutput>>,
+}
+
+impl Output {
+    /// See [`ProgramOutput::holds_slot`].
+    pub fn holds_slot(&self) -> bool {
+        self.program.as_ref().is_some_and(|program| program.holds_slot)
+    }
 }
 
 /// Why a unit did not finish.
@@ -115,13 +127,21 @@ pub enum Failure {
     /// It made no progress for too long.
     #[n(10)]
     Hung(#[n(0)] String),
+    /// A program's output cannot be read unambiguously, so its earlier values are not trusted either.
+    #[n(11)]
+    Misread(#[n(0)] String),
+    /// A source file is not what the study started with.
+    #[n(12)]
+    CodeChanged(#[n(0)] String),
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Diverged(detail) => write!(f, "diverged: {detail}"),
-            Failure::Refused(detail) => f.write_str(detail),
+            Failure::Refused(detail) | Failure::Misread(detail) | Failure::CodeChanged(detail) => {
+                f.write_str(detail)
+            }
             Failure::Panicked(message) => write!(f, "the model panicked: {message}"),
             Failure::Program(detail) => write!(f, "its program failed: {detail}"),
             Failure::TrainerLost => f.write_str("its trainer was lost"),

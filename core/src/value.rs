@@ -26,6 +26,9 @@ pub enum Value {
     /// A list, for example the widths of hidden layers.
     #[n(4)]
     List(#[n(0)] Vec<Value>),
+    /// Python's `None`; only users' programs accept it.
+    #[n(5)]
+    Null,
 }
 
 /// A point of the search space merged with the study's fixed model settings.
@@ -76,6 +79,7 @@ impl Value {
             Value::Float(_) => "a number",
             Value::Text(_) => "a text",
             Value::List(_) => "a list",
+            Value::Null => "null",
         }
     }
 }
@@ -91,6 +95,7 @@ impl fmt::Display for Value {
             }
             Value::Float(number) => write!(f, "{number}"),
             Value::Text(text) => f.write_str(text),
+            Value::Null => f.write_str("null"),
             Value::List(list) => {
                 f.write_str("[")?;
                 for (at, item) in list.iter().enumerate() {

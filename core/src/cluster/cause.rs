@@ -46,6 +46,8 @@ pub enum Cause {
         /// The nodes that do not answer.
         silent: Vec<String>,
     },
+    /// No node runs programs and has the resources of one trial.
+    NoResources,
     /// Nodes cannot store checkpoints.
     NoSpace {
         /// The nodes.
@@ -92,6 +94,7 @@ impl Cause {
             Cause::NoNodeOfClass { .. } => "no_node_of_class",
             Cause::NoOpenNode { .. } => "no_open_node",
             Cause::NoSpace { .. } => "no_space",
+            Cause::NoResources => "no_resources",
             Cause::NoFreeSlot { .. } => "no_free_slot",
             Cause::UnitsLost { .. } => "units_lost",
             Cause::SlowUnit { .. } => "slow_unit",
@@ -135,6 +138,9 @@ impl Cause {
                  another class, if live nodes hold its data: submit it again to restore the data",
                 super::coordinator::CLASS_WAIT_MILLIS / 1_000
             ),
+            Cause::NoResources => {
+                "start a node with `node.python` and the [resources] of the study".to_owned()
+            }
             Cause::NoOpenNode { .. } => "add a node, or start one again".to_owned(),
             Cause::NoSpace { .. } => {
                 "free some space there; the nodes try again by themselves, and `wallaby resume` \
@@ -194,6 +200,7 @@ impl fmt::Display for Cause {
                     if why.is_empty() { "none has a slot".to_owned() } else { why.join(", ") };
                 write!(f, "no node takes units: {why}")
             }
+            Cause::NoResources => f.write_str("no live node has the resources for one trial"),
             Cause::NoSpace { nodes, said } => {
                 write!(f, "no space on {} ({said})", together(nodes, "and"))
             }

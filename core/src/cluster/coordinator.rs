@@ -143,7 +143,7 @@ impl Coordinator {
         self.now = self.now.max(now);
         // Of the time that has passed, before the event changes what runs.
         let live = self.studies.live();
-        let running = live.filter_map(|(id, study)| Some((id, study.engine()?.running_len())));
+        let running = live.filter_map(|(id, study)| Some((id, study.engine()?.slots_held())));
         self.account.pass(self.now, running);
         let (event, deed) = self.split(event);
         match event {
@@ -353,7 +353,15 @@ impl Coordinator {
             self.reopen(id);
         }
         let made = event.made();
+        let resident = match &event {
+            Event::UnitFinished(attempt, output) if output.holds_slot() => Some(*attempt),
+            _ => None,
+        };
         self.tell(id, event);
+        // Nodes repeat their last results, so a process whose eviction was lost is found here.
+        if let Some(attempt) = resident.filter(|it| self.slots.get(&it.slot) != Some(&id)) {
+            self.commands.push_back(ClusterCommand::Stop { study: id, attempt });
+        }
         if let Some(state) = made.filter(|state| self.is_needed(state)) {
             self.garbage.acquit(state);
             self.tell_of_copies(id, state);

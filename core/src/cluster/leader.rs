@@ -307,6 +307,7 @@ mod tests {
             held: Vec::new(),
             draining: false,
             told: Vec::new(),
+            capacity: None,
         };
         let news = News::Report { report: Box::new(report), more: false };
         leader.hear(now, &first, Term(1), news);

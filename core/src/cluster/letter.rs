@@ -5,6 +5,7 @@ use super::record::StudyId;
 use crate::encoding::{self, Format};
 use crate::engine::{Event, Start, Try};
 use crate::ids::{Digest, NodeId, SlotId, Stamp, Term};
+use crate::resources::Capacity;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -194,6 +195,10 @@ pub struct Report {
     /// What its trainers run, and their last results.
     #[n(8)]
     pub told: Vec<(StudyId, Event)>,
+    /// What it offers to users' programs; `None` if it runs none.
+    #[n(9)]
+    #[serde(skip)]
+    pub capacity: Option<Capacity>,
 }
 
 impl Letter {

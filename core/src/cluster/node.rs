@@ -11,6 +11,7 @@ use super::letter::{Letter, Life, News, Order, Report};
 use super::record::StudyId;
 use crate::engine::{Event, Start, Try};
 use crate::ids::{Digest, Moment, NodeId, SlotId, Stamp, Term};
+use crate::resources::Capacity;
 use crate::unit::Failure;
 use slot::{Finished, Next, Slot};
 use std::collections::{BTreeMap, VecDeque};
@@ -28,6 +29,8 @@ pub struct About {
     pub numerics: Digest,
     /// Of how many blobs one letter may tell.
     pub blobs_a_letter: usize,
+    /// What it offers to users' programs; `None` if it runs none.
+    pub capacity: Option<Capacity>,
 }
 
 /// A blob that is here now.
@@ -85,6 +88,8 @@ pub enum NodeCommand {
     Run(StudyId, Box<Start>),
     /// End what the trainer of a slot runs, between two batches.
     Stop(SlotId),
+    /// End the process that waits in an idle slot.
+    Vacate(SlotId),
     /// Give up the trainer of a slot, which does not come to an end, and make another.
     Abandon(SlotId),
     /// Get a blob.
@@ -217,6 +222,14 @@ impl Node {
             self.ended(now, study, Event::UnitFailed(attempt, Failure::Stopped), None);
         } else if slot.runs(study, &attempt) {
             self.commands.push_back(NodeCommand::Stop(attempt.slot));
+        } else if slot.release(study, &attempt) {
+            self.vacate(attempt.slot);
+        }
+    }
+
+    fn vacate(&mut self, id: SlotId) {
+        if self.slot(id).is_some_and(Slot::take_resident) {
+            self.commands.push_back(NodeCommand::Vacate(id));
         }
     }
 
@@ -258,6 +271,9 @@ impl Node {
             return;
         }
         self.full = matches!(&event, Event::UnitFailed(_, Failure::StorageFull(_)));
+        if matches!(event, Event::UnitFailed(..)) {
+            self.vacate(id);
+        }
         self.tell(News::Told(study, event, stamp));
         self.run_next(now, id);
     }
@@ -312,6 +328,7 @@ impl Node {
             held: parts.next().unwrap_or_default().to_vec(),
             draining: self.draining,
             told,
+            capacity: self.about.capacity,
         };
         let more = parts.len() > 0;
         self.tell(News::Report { report: Box::new(report), more });

@@ -22,6 +22,7 @@ impl Script {
             slots: 2,
             numerics: Digest([7; 32]),
             blobs_a_letter: 2,
+            capacity: None,
         };
         let mut script =
             Self { node: Node::new(about, Vec::new()), leader: Life::new("leader", 1), millis: 0 };
@@ -65,7 +66,7 @@ impl Script {
 }
 
 fn start(attempt: Try) -> Start {
-    Start { attempt, source: None, config: Config::new(), closes_epoch: false }
+    Start { attempt, source: None, config: Config::new(), closes_epoch: false, epochs: None }
 }
 
 /// The `number`th try in slot 0, of another trial each time.
@@ -178,6 +179,7 @@ fn a_report_comes_in_parts_and_forgets_no_result() {
         held: vec![(Digest([1; 32]), Stamp(8)), (Digest([8; 32]), Stamp(2))],
         draining: false,
         told: vec![(STUDY, finished(unit(1)))],
+        capacity: None,
     };
     let first = News::Report { report: Box::new(report), more: true };
     let second = News::Holds { blobs: vec![(Digest([9; 32]), Stamp(1))], more: false };

@@ -248,7 +248,7 @@ impl World {
         };
         let loss = 1.0 / f64::from(unit.epoch.0) + f64::from(state.0[0]) / 256.0;
         let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), 10.0)]);
-        let output = Output { state, bytes: 1, metrics, millis };
+        let output = Output { state, bytes: 1, metrics, millis, program: None };
         let arrived = self.store(node, state);
         self.told.push_back(arrived);
         let event = Event::UnitFinished(attempt, output);
@@ -276,6 +276,7 @@ impl World {
             held: known.blobs.iter().map(|(blob, stamp)| (*blob, *stamp)).collect(),
             draining: false,
             told: running.map(|(study, attempt)| (*study, Event::UnitRunning(*attempt))).collect(),
+            capacity: None,
         })
     }
 }
@@ -310,6 +311,7 @@ fn creation(case: &Case) -> Creation {
         validation: blob("validation".to_owned()),
         test: None,
         problem: String::new(),
+        code: None,
     };
     Creation {
         spec,

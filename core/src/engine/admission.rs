@@ -7,6 +7,7 @@ use crate::policy::Successor;
 use crate::record::{Conclusion, End, Pause, Record};
 use crate::spec::{Budget, Spec};
 use crate::study::Phase;
+use crate::trial::Trial;
 
 /// So many trials are proposed at once; others follow when their records are durable. Thousands
 /// would keep the leader from everything else.
@@ -27,6 +28,7 @@ impl Engine {
             self.watch_for_stalls();
         } else {
             self.stalled = None;
+            self.evict_all(None);
             self.stop_units();
         }
         let running = self.study.phase == Phase::Running;
@@ -56,7 +58,10 @@ impl Engine {
 
     /// Whether nothing more is to be done, though there may be trials left.
     fn is_over(&self) -> bool {
-        self.is_out_of_time() || self.is_out_of_compute() || self.has_reached_target()
+        self.study.is_misread
+            || self.is_out_of_time()
+            || self.is_out_of_compute()
+            || self.has_reached_target()
     }
 
     fn is_out_of_compute(&self) -> bool {
@@ -67,7 +72,8 @@ impl Engine {
     /// Whether a trial is as good as was wanted.
     fn has_reached_target(&self) -> bool {
         let spec = &self.study.creation.spec;
-        let best = self.study.best().map(|(_, best)| best.value);
+        let best =
+            self.study.best().filter(|(_, best)| !best.is_provisional).map(|(_, best)| best.value);
         let reached = |(best, target)| !spec.objective.direction.better(target, best);
         best.zip(spec.budget.target).is_some_and(reached)
     }
@@ -138,6 +144,22 @@ impl Engine {
             return;
         }
         self.record(Record::BudgetChanged { budget });
+        self.admit_reopened_trials();
+    }
+
+    /// Runs those of these trials again that have failed.
+    pub(super) fn retry(&mut self, trials: &[TrialId]) {
+        let is_final =
+            matches!(self.study.phase, Phase::Ended(Conclusion::Cancelled | Conclusion::Misread));
+        for &trial in trials {
+            if !is_final && self.study.trial(trial).is_some_and(Trial::can_retry) {
+                self.record(Record::TrialRetried { trial });
+                self.admit_reopened_trials();
+            }
+        }
+    }
+
+    fn admit_reopened_trials(&mut self) {
         (self.exhausted, self.resting) = (false, false);
         // Of trials that go on more is to be learned.
         self.suggestions = Suggestions::of(&self.study);
@@ -150,6 +172,8 @@ impl Engine {
     fn conclude(&mut self) {
         if self.cancelled {
             self.end_all(&End::Cancelled, Conclusion::Cancelled);
+        } else if self.study.is_misread {
+            self.end_all(&End::Cancelled, Conclusion::Misread);
         } else if self.is_out_of_time() {
             self.end_all(&End::OutOfBudget, Conclusion::WallClockSpent);
         } else if self.is_out_of_compute() {

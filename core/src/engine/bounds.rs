@@ -2,6 +2,7 @@
 
 use super::{Engine, Try};
 use crate::ids::{Digest, Moment, NodeId, SlotId, TrialId};
+use crate::program::GRACE_SECONDS;
 use crate::study::{Phase, Study};
 use crate::trial::Checkpoint;
 use std::collections::BTreeSet;
@@ -90,7 +91,8 @@ impl Engine {
     /// need it.
     pub fn states_to_copy(&self) -> Vec<StateToCopy> {
         let trials = self.under_way.trials().flat_map(|trial| self.states_of(trial));
-        trials.chain(self.best_state()).collect()
+        let top = self.study.top.iter().flat_map(|trial| self.states_of(*trial));
+        trials.chain(top).chain(self.best_state()).collect()
     }
 
     /// The same of those trials that have changed since this was last asked, and the best one. What
@@ -112,6 +114,18 @@ impl Engine {
     }
 
     fn states_of(&self, id: TrialId) -> Vec<StateToCopy> {
+        let trial = self.study.trial(id).filter(|trial| trial.kept_best.is_some());
+        let kept = trial.into_iter().flat_map(|trial| trial.lasting());
+        let mut states = self.restart_states_of(id);
+        for state in kept.map(|checkpoint| checkpoint.state) {
+            if states.iter().all(|known| known.state != state) {
+                states.push(StateToCopy { state, home: None, durable: true });
+            }
+        }
+        states
+    }
+
+    fn restart_states_of(&self, id: TrialId) -> Vec<StateToCopy> {
         let trial = self.study.trial(id).filter(|trial| trial.end.is_none());
         let Some((trial, (newest, older))) =
             trial.and_then(|trial| Some((trial, trial.checkpoints.split_last()?)))
@@ -150,6 +164,11 @@ impl Engine {
     /// For how many milliseconds this try may make no progress before it counts as hung.
     pub fn patience_millis(&self, attempt: &Try) -> u64 {
         let most = u64::from(self.study.creation.spec.budget.stall_seconds) * 1000;
+        if let Some(program) = &self.study.creation.spec.program {
+            // Epochs say nothing about imports or downloads, and the node ends a stalled program itself.
+            let grace = program.grace_seconds.unwrap_or(GRACE_SECONDS);
+            return most + (u64::from(grace) + 60) * 1000;
+        }
         self.costs.patience(attempt.unit.trial, attempt.slot.node).map_or(most, |it| it.min(most))
     }
 

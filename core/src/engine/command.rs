@@ -19,7 +19,8 @@ pub enum Command {
     },
     /// Start a unit.
     StartUnit(Start),
-    /// End this unit between two batches: its result would not count any more.
+    /// End this unit between two batches: its result would not count any more. Of a finished unit,
+    /// end the process that it has left in its slot.
     StopUnit(Try),
     /// Nobody needs this checkpoint any more.
     ReleaseState(Digest),
@@ -43,4 +44,8 @@ pub struct Start {
     /// the others can be made again from it.
     #[n(3)]
     pub closes_epoch: bool,
+    /// The current `budget.epochs`, for users' programs.
+    #[n(4)]
+    #[serde(skip)]
+    pub epochs: Option<u32>,
 }

@@ -35,6 +35,14 @@ pub enum Deviation {
     },
 }
 
+/// The configuration that a new study tries first.
+pub fn first_config(study: &Study) -> Option<Config> {
+    match Suggestions::of(study).next(study) {
+        Next::Begin(point) => Some(study.creation.spec.models.complete(point)),
+        _ => None,
+    }
+}
+
 /// Decides everything again; how many decisions there were.
 ///
 /// # Errors
@@ -92,7 +100,7 @@ pub fn check_decisions(journal: &[Entry]) -> Result<usize, Deviation> {
             _ => {}
         }
         study.apply(entry).map_err(|_| Deviation::Record(at))?;
-        if matches!(entry.record, Record::BudgetChanged { .. }) {
+        if matches!(entry.record, Record::BudgetChanged { .. } | Record::TrialRetried { .. }) {
             suggestions = Suggestions::of(&study);
         }
     }

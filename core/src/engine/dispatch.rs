@@ -53,6 +53,9 @@ impl Engine {
             let until = Moment(self.now.0 + STALL_MILLIS_MAX);
             return self.under_way.miss(newest.node, id, until);
         }
+        if self.residents.mark_ready(id) {
+            return;
+        }
         let copies = newest.and_then(|newest| self.checkpoints.copies.get(&newest.state));
         let (order, partitions) = (self.study.creation.spec.order, self.study.partitions());
         let cost = self.costs.of(id);
@@ -84,14 +87,23 @@ impl Engine {
 
     /// Starts what can be started within the bounds.
     pub(super) fn dispatch(&mut self) {
-        while self.running.len() < self.bounds.units_max {
-            let next = self.with_planner(|planner, situation| planner.next(situation));
-            let Some(assignment) = next else { return };
-            self.start(assignment);
+        self.continue_residents();
+        if self.awaits_residents() {
+            return;
+        }
+        let keeps_slots = self.study.creation.spec.keeps_slots();
+        while self.slots_held() < self.bounds.units_max {
+            let next =
+                self.with_planner(if keeps_slots { Planner::next_in_line } else { Planner::next });
+            match next {
+                Some(assignment) => self.start(assignment),
+                None if self.park_one() => {}
+                None => return,
+            }
         }
     }
 
-    fn start(&mut self, planned: hop::Assignment) {
+    pub(super) fn start(&mut self, planned: hop::Assignment) {
         let trial = self.study.trial(planned.trial).expect("the planner assigns known trials");
         let newest = trial.newest();
         let source = newest.and_then(|newest| self.checkpoints.locate(newest, &self.view));
@@ -107,7 +119,9 @@ impl Engine {
         let closes_epoch = trial.visited.len() + 1 == self.study.partitions() as usize;
         self.running.insert(attempt, self.is_suspect(planned.trial), self.now);
         self.checkpoints.changed(planned.trial);
-        let start = Start { attempt, source, config, closes_epoch };
+        self.watch_timeout(&attempt);
+        let epochs = Some(self.study.creation.spec.budget.epochs);
+        let start = Start { attempt, source, config, closes_epoch, epochs };
         self.commands.push_back(Command::StartUnit(start));
     }
 }

@@ -1,6 +1,6 @@
 //! What the world tells the engine, in the past tense.
 
-use crate::ids::{Digest, Fence, NodeId, Seq, SlotId};
+use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, TrialId};
 use crate::membership::Offer;
 use crate::spec::Budget;
 use crate::unit::{Failure, Output, Unit};
@@ -103,12 +103,15 @@ pub enum Event {
     /// Time has passed: told at [`super::Engine::wake_at`] or soon after.
     #[n(16)]
     Ticked,
+    /// A user wants these failed trials to run again.
+    #[n(17)]
+    RetryWanted(#[n(0)] Vec<TrialId>),
 }
 
 impl Event {
     /// Whether this may let a study go on that is over.
     pub fn wants_more(&self) -> bool {
-        matches!(self, Event::BudgetWanted(_) | Event::ConfigWanted(_))
+        matches!(self, Event::BudgetWanted(_) | Event::ConfigWanted(_) | Event::RetryWanted(_))
     }
 
     /// The state that a result tells of.

@@ -69,6 +69,7 @@ impl Engine {
 
     /// To a checkpoint, or to the untrained state.
     fn roll_back(&mut self, id: TrialId, target: Option<Checkpoint>) {
+        self.evict(id);
         let Some(trial) = self.study.trial(id) else { return };
         if let (None, Some((donor, epoch))) = (target, trial.from) {
             let state = trial.checkpoints.first().map_or(Digest([0; 32]), |it| it.state);

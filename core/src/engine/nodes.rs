@@ -45,6 +45,7 @@ impl Engine {
         }
         self.note_death(node);
         self.running.slots_of(node).into_iter().for_each(|slot| self.slot_lost(slot));
+        self.evict_all(Some(node));
         self.checkpoints.lose_node(node);
         let now = self.now;
         self.with_planner(|planner, situation| planner.node_changed(node, now, situation));

@@ -12,6 +12,10 @@ use crate::unit::{Failure, Output, Step, Unit};
 /// A unit whose model panics this many times in a row fails its trial.
 pub const PANICS_MAX: u32 = 3;
 
+/// The same for a program that is killed while its node keeps running: a configuration that always
+/// runs out of memory must end. Preemption of the node is not counted.
+pub const KILLS_MAX: u32 = 5;
+
 /// A unit whose state cannot be had this many times in a row fails its trial. Higher, because that
 /// may have other causes than the state.
 pub const UNUSABLE_MAX: u32 = 16;
@@ -20,6 +24,7 @@ impl Engine {
     /// Ends the unit of a slot, if it has one.
     pub(super) fn take_back(&mut self, slot: SlotId) -> Option<Assignment> {
         let assignment = self.running.remove(slot)?;
+        self.timeouts.remove(&slot);
         self.with_planner(|planner, situation| planner.release(slot, situation));
         Some(assignment)
     }
@@ -37,7 +42,7 @@ impl Engine {
     /// Whether a try that an earlier leader started still fits the trial.
     fn may_inherit(&self, attempt: &Try) -> bool {
         let id = attempt.unit.trial;
-        let idle = self.running.slot_of(id).is_none();
+        let idle = self.running.slot_of(id).is_none() && !self.residents.contains(id);
         let Some(trial) = self.study.trial(id).filter(|_| idle) else { return false };
         attempt.fence.term < self.term
             && trial.failed.is_none_or(|failed| failed < attempt.fence)
@@ -57,16 +62,22 @@ impl Engine {
             self.planner.remove(trial);
             self.planner.occupy(slot, self.costs.on(trial, slot.node), self.now);
             self.checkpoints.changed(trial);
+            self.watch_timeout(&attempt);
             self.audit(|auditor| auditor.adopt(&attempt));
         }
     }
 
-    fn is_idle(&self, slot: SlotId) -> bool {
-        self.view.has_slot(slot) && self.running.get(slot).is_none()
+    pub(super) fn is_idle(&self, slot: SlotId) -> bool {
+        self.view.has_slot(slot) && !self.holds(slot)
     }
 
     pub(super) fn unit_finished(&mut self, attempt: Try, output: Output) {
-        let Some(started) = self.accept(&attempt) else { return };
+        let Some(started) = self.accept(&attempt) else {
+            if output.holds_slot() {
+                self.adopt_resident(attempt, &output);
+            }
+            return;
+        };
         if let Some(failure) = self.objection_to(&attempt, &output) {
             return self.fail(&attempt, failure);
         }
@@ -77,8 +88,15 @@ impl Engine {
         self.progressed = self.now;
         let (fence, slot) = (attempt.fence, attempt.slot);
         self.checkpoints.made(slot.node, output.state);
+        if output.holds_slot() {
+            self.reserve(attempt);
+        }
+        let exit = output.program.as_ref().and_then(|program| program.exit.as_ref());
+        let exited_early = exit.is_some_and(|exit| exit.early);
         self.record(Record::UnitCommitted(Commit { unit, fence, slot, started, output }));
-        if unit.step == Step::Validate {
+        if exited_early {
+            self.record(Record::TrialEnded { trial: unit.trial, end: End::Completed });
+        } else if unit.step == Step::Validate {
             self.decide(unit.trial);
         }
         self.settle(unit.trial);
@@ -99,8 +117,10 @@ impl Engine {
     }
 
     pub(super) fn unit_failed(&mut self, attempt: Try, failure: Failure) {
-        if self.accept(&attempt).is_some() {
-            self.fail(&attempt, failure);
+        if let Some(started) = self.accept(&attempt) {
+            let timeout =
+                self.timeout(attempt.unit.trial, started).filter(|_| failure == Failure::Stopped);
+            self.fail(&attempt, timeout.unwrap_or(failure));
         }
     }
 
@@ -122,6 +142,11 @@ impl Engine {
                 return self.settle(trial);
             }
             Failure::Stopped => return self.settle(trial),
+            Failure::CodeChanged(files) => {
+                (self.pausing, self.pause_ends) =
+                    (Some(Pause::CodeChanged(files.clone())), Some(self.now));
+                return self.settle(trial);
+            }
             Failure::DataUnusable(_) => {
                 self.audit_loss_of_data(attempt);
                 let (node, step) = (attempt.slot.node, attempt.unit.step);
@@ -152,10 +177,9 @@ impl Engine {
         let trouble = trial.and_then(|trial| trial.troubles.get(&unit)).copied();
         let trouble = trouble.unwrap_or_default();
         match failure {
-            Failure::Diverged(_) | Failure::Refused(_) => true,
-            Failure::Panicked(_) | Failure::Program(_) | Failure::Hung(_) => {
-                trouble.panics >= PANICS_MAX
-            }
+            Failure::Diverged(_) | Failure::Refused(_) | Failure::Misread(_) => true,
+            Failure::Program(_) => trouble.panics >= KILLS_MAX,
+            Failure::Panicked(_) | Failure::Hung(_) => trouble.panics >= PANICS_MAX,
             Failure::TrainerLost => trouble.is_no_accident(),
             _ => trouble.unusable >= UNUSABLE_MAX,
         }
@@ -165,8 +189,11 @@ impl Engine {
     fn decide(&mut self, id: TrialId) {
         let trial = self.study.trial(id).expect("only a known trial is validated");
         let epoch = trial.epoch;
-        if epoch.0 >= self.study.creation.spec.budget.epochs {
+        if epoch.0 >= self.study.creation.spec.budget.epochs || trial.exit.is_some() {
             return self.record(Record::TrialEnded { trial: id, end: End::Completed });
+        }
+        if let Some(failure) = self.timeout(id, self.now) {
+            return self.record(Record::TrialEnded { trial: id, end: End::Failed(failure) });
         }
         let decision = if epoch <= trial.decided {
             Some(Decision::Continue)
@@ -214,6 +241,7 @@ impl Engine {
                 self.under_way.hold(trial);
             }
         } else {
+            self.evict(trial);
             self.under_way.remove(trial);
             self.planner.remove(trial);
             self.costs.forget(trial);

@@ -58,7 +58,7 @@ impl Retention {
         let mut kept: Vec<Digest> = kept.unwrap_or_default();
         let has_room = live.is_some() || !self.lacks_room;
         let lasting = about.into_iter().flat_map(|trial| {
-            let pinned = || trial.pinned.iter();
+            let pinned = || trial.pinned.iter().chain(&trial.kept_best);
             trial.lasting().filter(move |it| has_room || pinned().any(|pinned| pinned == *it))
         });
         kept.extend(lasting.map(|checkpoint| checkpoint.state));

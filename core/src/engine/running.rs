@@ -107,6 +107,10 @@ impl Running {
         self.suspects > 0
     }
 
+    pub(super) fn mark_changed(&mut self, slot: SlotId) {
+        self.changed.insert(slot);
+    }
+
     pub(super) fn take_changed(&mut self) -> BTreeSet<SlotId> {
         std::mem::take(&mut self.changed)
     }

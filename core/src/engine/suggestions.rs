@@ -9,7 +9,7 @@ use crate::ids::{Epoch, TrialId};
 use crate::policy::{Halving, Population, Successor};
 use crate::record::End;
 use crate::search::{Ask, FIRST, History, Measured, Outcome, Sampler, sampler};
-use crate::spec::{Inputs, PolicyKind, SamplerKind, Spec};
+use crate::spec::{Inputs, PolicyKind, Ranking, SamplerKind, Spec};
 use crate::study::Study;
 use crate::trial::{EpochResult, Trial};
 use crate::value::Config;
@@ -164,6 +164,13 @@ fn outcome(spec: &Spec, trial: &Trial, through: Epoch) -> Outcome {
         Some(Measured { values: values.collect::<Option<_>>()?, violation, epochs })
     };
     let results = trial.results.iter().take_while(|result| result.epoch <= through);
+    let is_final = trial.end == Some(End::Completed) && trial.last_epoch() < through;
+    let ranked = match spec.ranking {
+        Some(Ranking::Last) => results.clone().last(),
+        Some(Ranking::Returned) if is_final => trial.best_result(),
+        _ => None,
+    };
+    let results = ranked.into_iter().chain(results.filter(|_| ranked.is_none()));
     let best = results.filter_map(measure).reduce(|best, next| {
         let order = next.violation.total_cmp(&best.violation);
         if order.then(next.values[0].total_cmp(&best.values[0])).is_lt() { next } else { best }

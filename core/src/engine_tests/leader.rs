@@ -107,8 +107,15 @@ impl Leader {
     }
 
     fn drain(&mut self) -> Vec<Command> {
-        let commands: Vec<Command> = std::iter::from_fn(|| self.engine.poll()).collect();
-        for command in &commands {
+        let mut commands: Vec<Command> = std::iter::from_fn(|| self.engine.poll()).collect();
+        for command in &mut commands {
+            // Checked here, so that the scripts need not repeat it.
+            if let Command::StartUnit(start) = command {
+                assert_eq!(
+                    start.epochs.take(),
+                    Some(self.engine.study().creation.spec.budget.epochs)
+                );
+            }
             if let Command::Append { first, entries } = command {
                 assert_eq!(first.0, self.journal.len() as u64, "records follow each other");
                 self.journal.extend(entries.iter().cloned());

@@ -20,7 +20,7 @@ impl Policy for Patience {
     fn decide(&self, at: &Boundary<'_>) -> Option<Decision> {
         let trial = at.study.trial(at.trial);
         let begun = trial.map_or(Epoch(0), |trial| trial.born());
-        let best = trial.and_then(|trial| trial.best).map_or(begun, |best| best.epoch);
+        let best = trial.and_then(|trial| trial.peak).map_or(begun, |best| best.epoch);
         let since = at.epoch.0.saturating_sub(best.0);
         if since >= self.epochs { Some(Decision::Stop) } else { self.policy.decide(at) }
     }

@@ -6,7 +6,8 @@ use super::scenario::MachineSpec;
 use crate::cluster::node::{About, Node};
 use crate::cluster::{Life, StudyId};
 use crate::engine::{Start, Try};
-use crate::ids::{Digest, Moment, NodeId, SlotId};
+use crate::ids::{Digest, Moment, NodeId, SlotId, TrialId};
+use crate::resources::Capacity;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -43,6 +44,8 @@ pub(super) struct Machine {
     /// It has left for good.
     pub(super) gone: bool,
     pub(super) jobs: BTreeMap<SlotId, Job>,
+    /// Users' processes that wait between two units.
+    pub(super) processes: BTreeMap<SlotId, (StudyId, TrialId)>,
     pub(super) disk: Disk,
     /// What was computed when the last process died.
     pub(super) died_with: Vec<(StudyId, Try)>,
@@ -69,6 +72,7 @@ impl Machine {
             node: None,
             gone: false,
             jobs: BTreeMap::new(),
+            processes: BTreeMap::new(),
             disk: Disk::default(),
             died_with: Vec::new(),
             slowness: spec.slowness,
@@ -121,6 +125,7 @@ impl Machine {
             slots: self.slots,
             numerics: CLASS,
             blobs_a_letter: BLOBS_A_LETTER,
+            capacity: Some(Capacity::new(2, 4, 1 << 30, None)),
         };
         self.node = Some(Node::new(about, self.died_with.clone()));
     }
@@ -131,6 +136,7 @@ impl Machine {
         self.died_with = noted.collect();
         self.node = None;
         self.jobs.clear();
+        self.processes.clear();
         self.frozen_until = Moment(0);
         self.silent_since.get_or_insert(now);
         self.disk.restart();

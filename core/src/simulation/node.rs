@@ -8,6 +8,7 @@ use crate::cluster::StudyId;
 use crate::cluster::node::{NodeCommand, NodeEvent};
 use crate::engine::{Event, Start, Try};
 use crate::ids::{Digest, Moment, SlotId};
+use crate::program::ProgramOutput;
 use crate::unit::{Failure, Output, Step};
 
 /// How often a node hears that time passes.
@@ -63,6 +64,7 @@ impl World {
                     self.tell(at, NodeEvent::Ended(job.study, stopped, None));
                 }
             }
+            NodeCommand::Vacate(slot) => drop(machine.processes.remove(&slot)),
             NodeCommand::Abandon(slot) => {
                 self.outcome.abandoned += 1;
                 machine.jobs.remove(&slot);
@@ -185,7 +187,21 @@ impl World {
             return Err(Failure::Panicked("by chance".to_owned()));
         }
         let diverges = plan.diverges(unit.trial) && unit.epoch.0 > 1;
-        let output = output(unit, attempt.input.or(Some(plan.untrained())), millis, diverges);
+        let mut output = output(unit, attempt.input.or(Some(plan.untrained())), millis, diverges);
+        let waiting = machine.processes.remove(&attempt.slot);
+        if plan.program.is_some() {
+            let continues = waiting == Some((study, unit.trial));
+            let restarts = !continues && unit.step != Step::Validate;
+            let repeated_epochs = if restarts { unit.epoch.0 - 1 } else { 0 };
+            self.outcome.repeated_epochs += u64::from(repeated_epochs);
+            let holds_slot = continues || restarts;
+            machine.processes.extend(holds_slot.then_some((attempt.slot, (study, unit.trial))));
+            output.program = Some(Box::new(ProgramOutput {
+                holds_slot,
+                repeated_epochs,
+                ..ProgramOutput::default()
+            }));
+        }
         machine.disk.insert(output.state);
         self.transfer_millis.insert(output.state, plan.checkpoint_millis);
         Ok(output)
@@ -211,6 +227,7 @@ impl World {
     /// A trainer dies; its successor is idle.
     pub(super) fn kill_trainer(&mut self, slot: SlotId, at: usize) {
         self.machines[at].jobs.remove(&slot);
+        self.machines[at].processes.remove(&slot);
         self.tell(at, NodeEvent::TrainerLost(slot));
     }
 

@@ -49,6 +49,12 @@ pub(super) fn judge_study(world: &World, id: StudyId, listed: &Listed) -> Result
 fn judge_disks(world: &World) -> Result<(), String> {
     let there: Vec<_> = world.machines.iter().filter(|m| m.is_up() && !m.is_draining()).collect();
     for machine in &there {
+        if let Some((study, trial)) = machine.processes.values().next() {
+            return Err(format!(
+                "the process of {trial} of {study} outlives it on {}",
+                machine.life()
+            ));
+        }
         for blob in machine.disk.blobs() {
             if !is_of_use(&world.catalog, blob) && !is_data_of(world, machine.id, blob) {
                 return Err(format!("{} keeps {blob}, which nobody needs", machine.life()));

@@ -53,6 +53,14 @@ pub struct Scenario {
 impl Scenario {
     /// The scenario of a seed.
     pub fn draw(seed: u64) -> Self {
+        let mut scenario = Self::draw_without_programs(seed);
+        let mut random = Random::new(!seed);
+        scenario.studies.iter_mut().for_each(|study| study.draw_program(&mut random));
+        scenario
+    }
+
+    /// The same with built-in models only. Named scenarios depend on its draws.
+    pub fn draw_without_programs(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0xc105_7e25_eed0_0002);
         let voters = random.pick(&[1, 3, 3, 3, 5]);
         let count = voters + random.from(0..=3) as usize;

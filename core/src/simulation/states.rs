@@ -26,7 +26,7 @@ pub(crate) fn output(unit: Unit, input: Option<Digest>, millis: u64, diverges: b
     };
     let loss = if diverges { f64::NAN } else { Seed(state.0).unit_interval() };
     let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), 10.0)]);
-    Output { state, bytes: 1, metrics, millis }
+    Output { state, bytes: 1, metrics, millis, program: None }
 }
 
 /// Every committed state must follow from the one before it, also across roll-backs. A trial

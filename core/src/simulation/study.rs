@@ -2,8 +2,10 @@
 
 use crate::cluster::{PRIORITIES, PRIORITY};
 use crate::ids::{Digest, TrialId};
+use crate::program::ProgramSpec;
 use crate::random::Random;
 use crate::record::{Blob, Creation, Manifest};
+use crate::resources::Request;
 use crate::space::{Domain, Scale, Space};
 use crate::spec::{Explore, Order, PolicyKind, Spec};
 
@@ -42,6 +44,8 @@ pub struct StudyPlan {
     pub checkpoint_millis: u64,
     /// How long a partition takes, in milliseconds.
     pub partition_millis: u64,
+    /// If its trials are processes that hold their slots: what each reserves.
+    pub program: Option<Request>,
 }
 
 impl StudyPlan {
@@ -75,6 +79,16 @@ impl StudyPlan {
             at: if random.chance(0.5) { random.from(0..=1000) } else { random.from(0..=60_000) },
             checkpoint_millis: random.pick(&[1, 10, 10, 100, 2000]),
             partition_millis: random.pick(&[10, 100, 1000, 10_000]),
+            program: None,
+        }
+    }
+
+    /// Turns some studies into users' programs.
+    pub(super) fn draw_program(&mut self, random: &mut Random) {
+        if random.chance(0.25) && !matches!(self.policy, PolicyKind::Population { .. }) {
+            let milligpus = random.pick(&[None, Some(0), Some(500), Some(2000)]);
+            self.program = Some(Request { milligpus, ..Request::default() });
+            (self.epochs, self.partitions) = (self.epochs * self.partitions.div_ceil(2), 1);
         }
     }
 
@@ -123,9 +137,16 @@ impl StudyPlan {
         let mut spec = Spec::new(&name, space, self.trials, self.epochs);
         (spec.search.policy, spec.search.concurrency) = (self.policy, self.concurrency);
         (spec.budget.stall_seconds, spec.order) = (STALL_SECONDS, self.order);
+        spec.program = self.program.map(|resources| ProgramSpec {
+            resources,
+            keeps_slots: true,
+            ..ProgramSpec::default()
+        });
+        spec.keep = self.program.map(|_| 2);
         let fingerprint = Digest::of(name.as_bytes());
         let validation = blob("validation");
-        let manifest = Manifest { partitions, validation, test: None, problem: String::new() };
+        let manifest =
+            Manifest { partitions, validation, test: None, problem: String::new(), code: None };
         Creation { spec, manifest, document: String::new(), fingerprint, stated: None }
     }
 }

@@ -23,9 +23,10 @@ enum Kind {
     Float,
     Text,
     List,
+    Null,
 }
 
-const KINDS: &[&str] = &["Bool", "Int", "Float", "Text", "List"];
+const KINDS: &[&str] = &["Bool", "Int", "Float", "Text", "List", "Null"];
 
 /// A value that may hold lists of this depth.
 struct Within(u8);
@@ -51,6 +52,7 @@ fn decode_within(decoder: &mut Decoder<'_>, depth: u8) -> Result<Value, decode::
         (Some(2), 1, Some(1)) => decoder.i64().map(Value::Int),
         (Some(2), 2, Some(1)) => decoder.f64().map(Value::Float),
         (Some(2), 3, Some(1)) => decoder.decode().map(Value::Text),
+        (Some(2), 5, Some(0)) => Ok(Value::Null),
         (Some(2), 4, Some(1)) if depth > 0 => {
             let length = decoder.array()?;
             let length = length.ok_or_else(|| decode::Error::message("list without a length"))?;
@@ -83,6 +85,7 @@ impl<'de> Visitor<'de> for Within {
             Kind::Int => content.newtype_variant().map(Value::Int),
             Kind::Float => content.newtype_variant().map(Value::Float),
             Kind::Text => content.newtype_variant().map(Value::Text),
+            Kind::Null => content.unit_variant().map(|()| Value::Null),
             Kind::List => match self.0.checked_sub(1) {
                 Some(depth) => content.newtype_variant_seed(Items(depth)).map(Value::List),
                 None => Err(A::Error::custom(format!("lists nested deeper than {DEPTH_MAX}"))),

@@ -41,6 +41,9 @@ impl Coordinator {
             let (class, others) = (study.class(), self.hosts.iter().count());
             return vec![Cause::NoNodeOfClass { class, others }];
         }
+        if !mates.iter().any(|(_, host)| study.fits_on(host)) {
+            return vec![Cause::NoResources];
+        }
         let mut causes = self.lost_data(study);
         let patience = (PATIENCE * engine.unit_millis()).max(PATIENCE_MILLIS_MIN);
         if self.now.millis_since(engine.progressed()) < patience {

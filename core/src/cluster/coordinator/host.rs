@@ -1,6 +1,7 @@
 //! The nodes as the coordinator knows them: what they compute with, and who has which blob.
 
 use crate::ids::{Digest, NodeId, Stamp};
+use crate::resources::Capacity;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node that is there.
@@ -12,6 +13,7 @@ pub(super) struct Host {
     /// Bytes that it could take when it reported.
     pub(super) room: u64,
     pub(super) draining: bool,
+    pub(super) capacity: Option<Capacity>,
     /// Its heartbeats are late.
     pub(super) suspected: bool,
     /// Changed by [`Hosts`] alone.
@@ -22,7 +24,7 @@ impl Host {
     /// A node of which it is not known yet what it has.
     pub(super) fn new(boot: u64, slots: u32, numerics: Digest, room: u64, draining: bool) -> Self {
         let held = BTreeMap::new();
-        Self { boot, slots, numerics, room, draining, suspected: false, held }
+        Self { boot, slots, numerics, room, draining, capacity: None, suspected: false, held }
     }
 
     /// Whether it offers the same as before, blobs apart.

@@ -8,6 +8,7 @@ use crate::engine::{Engine, Event, StateToCopy};
 use crate::ids::{Digest, Moment, NodeId, PartitionId, Seq, Term};
 use crate::membership::Offer;
 use crate::record::Blob;
+use crate::resources::Request;
 use crate::study::{Phase, Study};
 use crate::trial::Trial;
 use crate::unit::Step;
@@ -202,15 +203,27 @@ impl LedStudy {
         self.lasting().chain(trials.map(|checkpoint| checkpoint.state))
     }
 
-    /// What must not be lost when it is over: the best state, and the rows to test it on.
+    /// What must not be lost when it is over: the best states, the test rows and the code.
     fn lasting(&self) -> impl Iterator<Item = Digest> {
-        let test = self.study().creation.manifest.test.map(|blob| blob.digest);
-        self.best().into_iter().chain(test)
+        let (study, manifest) = (self.study(), &self.study().creation.manifest);
+        let data = manifest.test.iter().chain(&manifest.code).map(|blob| blob.digest);
+        self.best().into_iter().chain(data).chain(study.top_states())
     }
 
     /// The state of its best epoch.
     pub(super) fn best(&self) -> Option<Digest> {
         self.study().best().map(|(_, best)| best.state)
+    }
+
+    /// What one of its trials reserves; `None` for built-in models.
+    pub(super) fn request(&self) -> Option<Request> {
+        self.study().creation.spec.program.as_ref().map(|program| program.resources)
+    }
+
+    /// Whether a node could run one of its trials if it ran nothing else.
+    pub(super) fn fits_on(&self, host: &Host) -> bool {
+        self.request()
+            .is_none_or(|request| host.capacity.is_some_and(|it| it.fits(&request, &[]) > 0))
     }
 
     /// What a node has for this study, as an event; `None` for a node of another class.
@@ -226,7 +239,8 @@ impl LedStudy {
         });
         let partitions = held.collect();
         let validation = host.holds(&manifest.validation.digest);
-        let offer = Offer { slots: host.slots, partitions, validation };
+        let slots = if self.fits_on(host) { host.slots } else { 0 };
+        let offer = Offer { slots, partitions, validation };
         Some(Event::NodeJoined { node, boot: host.boot, offer })
     }
 }

@@ -11,7 +11,8 @@ use crate::ids::{Digest, Moment, NodeId, Stamp};
 
 impl Coordinator {
     pub(super) fn node_reported(&mut self, report: Report) {
-        let Report { node, boot, name, slots, numerics, room, mut held, draining, told } = report;
+        let Report { node, boot, name, slots, numerics, room, mut held, draining, told, capacity } =
+            report;
         let known_boot = self.hosts.get(node).map(|host| host.boot);
         if known_boot.is_some_and(|known| known > boot) {
             return;
@@ -36,7 +37,9 @@ impl Coordinator {
         self.note(Happening::NodeJoined { node, boot, name }, None);
         self.absent.remove(&node);
         self.drained.remove(&node);
-        let same = self.hosts.meet(node, Host::new(boot, slots, numerics, room, draining));
+        let mut host = Host::new(boot, slots, numerics, room, draining);
+        host.capacity = capacity;
+        let same = self.hosts.meet(node, host);
         self.hosts.leave_news(node, &mut held);
         held.retain(|(blob, stamp)| {
             !self.garbage.is_released(node, blob, *stamp, self.now)

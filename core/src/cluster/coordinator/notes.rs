@@ -159,7 +159,9 @@ impl Coordinator {
                     Event::PauseRequested => Happening::StudyPaused { study },
                     Event::ResumeRequested => Happening::StudyResumed { study },
                     Event::CancelRequested => Happening::StudyCancelled { study },
-                    Event::ConfigWanted(_) => Happening::StudyEnqueued { study },
+                    Event::ConfigWanted(_) | Event::RetryWanted(_) => {
+                        Happening::StudyEnqueued { study }
+                    }
                     Event::BudgetWanted(_) => Happening::StudyExtended { study },
                     _ => return None,
                 }

@@ -16,7 +16,7 @@ impl Coordinator {
         if let [only] = live[..] {
             return self.offer_slots(only, Bounds::default());
         }
-        let running = |id| self.studies.engine(id).map_or(0, |engine| engine.running_len());
+        let running = |id| self.studies.engine(id).map_or(0, |engine| engine.slots_held());
         let mut claims: BTreeMap<StudyId, Claim> = BTreeMap::new();
         for (id, study) in self.studies.live() {
             let demand = study.engine().map_or(0, |engine| engine.demand());
@@ -41,10 +41,32 @@ impl Coordinator {
         let runs_suspect = |study: &LedStudy| study.engine().is_some_and(Engine::runs_suspect);
         bounds.suspects =
             !self.studies.live().any(|(other, study)| other != id && runs_suspect(study));
+        self.limit_by_resources(id);
         let Some(engine) = self.studies.engine_mut(id) else { return };
         engine.set_bounds(bounds);
         engine.reconsider(self.now);
         self.collect(id);
+    }
+
+    /// Leaves a study only as many idle slots of each node as the free resources allow.
+    fn limit_by_resources(&mut self, id: StudyId) {
+        let Some(request) = self.studies.get(id).and_then(LedStudy::request) else { return };
+        for (node, host) in self.hosts.iter() {
+            let Some(capacity) = host.capacity else { continue };
+            if capacity.fits(&request, &[]) == u32::MAX {
+                continue;
+            }
+            let slots = (0..host.slots).map(|index| SlotId { node, index });
+            let owners = slots.clone().filter_map(|slot| self.slots.get(&slot).copied());
+            let (own, others): (Vec<_>, Vec<_>) = owners.partition(|owner| *owner == id);
+            let others: Vec<_> =
+                others.iter().filter_map(|it| self.studies.get(*it)?.request()).collect();
+            let room = (capacity.fits(&request, &others) as usize).saturating_sub(own.len());
+            let Some(engine) = self.studies.engine_mut(id) else { return };
+            for (rank, slot) in slots.filter(|slot| !self.slots.contains_key(slot)).enumerate() {
+                engine.slot_taken(slot, rank >= room, self.now);
+            }
+        }
     }
 
     pub(super) fn tell_all(&mut self, event: &Event) {
@@ -52,12 +74,17 @@ impl Coordinator {
     }
 
     /// Hands an event to a study. What follows from it is started when the slots are shared.
-    pub(super) fn tell(&mut self, id: StudyId, event: Event) {
+    pub(super) fn tell(&mut self, id: StudyId, mut event: Event) {
         // What waits on a slot behind another study's unit is not taken over: its result counts.
         if let Event::UnitRunning(attempt) = &event
             && self.slots.get(&attempt.slot).is_some_and(|other| *other != id)
         {
             return;
+        }
+        if let Event::UnitFinished(attempt, output) = &mut event
+            && let Some(program) = &mut output.program
+        {
+            program.holds_slot &= self.slots.get(&attempt.slot).is_none_or(|owner| *owner == id);
         }
         let Some(engine) = self.studies.engine_mut(id) else { return };
         engine.set_bounds(Bounds { units_max: 0, ..Bounds::default() });
@@ -69,7 +96,7 @@ impl Coordinator {
     pub(super) fn note_slots(&mut self, id: StudyId) {
         let Some(engine) = self.studies.engine_mut(id) else { return };
         for slot in engine.take_changed_slots() {
-            let taken = self.studies.engine(id).is_some_and(|it| it.running_on(slot).is_some());
+            let taken = self.studies.engine(id).is_some_and(|it| it.holds(slot));
             if taken {
                 self.slots.insert(slot, id);
             } else if self.slots.get(&slot) == Some(&id) {

@@ -101,6 +101,7 @@ impl World {
             held: node.blobs.iter().map(|blob| (*blob, Stamp(0))).collect(),
             draining: false,
             told: Vec::new(),
+            capacity: None,
         };
         self.tell(ClusterEvent::NodeReported(report));
     }
@@ -456,6 +457,7 @@ fn a_node_of_another_numerics_class_runs_nothing() {
         held: Vec::new(),
         draining: false,
         told: Vec::new(),
+        capacity: None,
     };
     world.nodes.insert(NodeId(5), Fake { boot: 1, alive: true, ..Fake::default() });
     world.tell(ClusterEvent::NodeReported(report));

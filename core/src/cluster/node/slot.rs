@@ -43,6 +43,8 @@ pub(super) struct Slot {
     next: Option<Next>,
     /// The last result, until a newer order shows that it arrived.
     finished: Option<Finished>,
+    /// A unit may have left its process waiting here.
+    has_resident: bool,
 }
 
 impl Slot {
@@ -100,10 +102,27 @@ impl Slot {
         } else {
             return false;
         }
+        if let Event::UnitFinished(_, output) = &result.event {
+            self.has_resident = output.holds_slot();
+        }
         if self.next.is_none() {
             self.finished = Some(result);
         }
         true
+    }
+
+    /// If this try is the last result, it no longer holds the slot; whether it did.
+    pub(super) fn release(&mut self, study: StudyId, attempt: &Try) -> bool {
+        match self.finished.as_mut().filter(|it| it.study == study).map(|it| &mut it.event) {
+            Some(Event::UnitFinished(last, output)) if last == attempt => {
+                output.program.as_mut().is_some_and(|it| std::mem::take(&mut it.holds_slot))
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn take_resident(&mut self) -> bool {
+        std::mem::take(&mut self.has_resident)
     }
 
     /// Looks whether the unit gets on, of which so many batches are done. One that has made no

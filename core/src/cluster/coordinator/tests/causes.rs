@@ -51,6 +51,7 @@ impl World {
             held,
             draining,
             told,
+            capacity: None,
         }));
     }
 }

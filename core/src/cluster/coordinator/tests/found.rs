@@ -28,6 +28,7 @@ fn report(world: &World, id: NodeId, boot: u64, name: &str) -> ClusterEvent {
         held: held.unwrap_or_default(),
         draining: false,
         told: Vec::new(),
+        capacity: None,
     })
 }
 

@@ -90,6 +90,7 @@ impl Twins {
             held,
             draining: false,
             told: Vec::new(),
+            capacity: None,
         };
         self.plan(delay, ClusterEvent::NodeReported(report));
     }

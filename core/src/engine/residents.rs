@@ -1,0 +1,153 @@
+//! Trials that are live processes. Such a trial keeps its slot between units, because moving it
+//! would restart it. It leaves when it ends or fails, or when it is parked: it waits for a policy,
+//! and another trial needs the slot.
+
+use super::{Command, Engine, Try};
+use crate::hop::{self, Assignment};
+use crate::ids::{Moment, NodeId, SlotId, TrialId};
+use crate::membership::Standing;
+use crate::spec::PolicyKind;
+use crate::study::Study;
+use crate::unit::Output;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a new leader waits for nodes to report their processes before it starts others.
+const AWAIT_MILLIS: u64 = 3_000;
+
+/// The slots that are held between two units.
+#[derive(Debug, Default)]
+pub(super) struct Residents {
+    /// Each trial's last unit.
+    trials: BTreeMap<TrialId, Try>,
+    slots: BTreeMap<SlotId, TrialId>,
+    /// Those whose next unit can start.
+    ready: BTreeSet<TrialId>,
+    pub(super) awaited_until: Option<Moment>,
+}
+
+impl Residents {
+    pub(super) fn new(study: &Study, now: Moment) -> Self {
+        let may_exist = study.creation.spec.keeps_slots() && study.active().next().is_some();
+        Self { awaited_until: may_exist.then_some(Moment(now.0 + AWAIT_MILLIS)), ..Self::default() }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.trials.len()
+    }
+
+    pub(super) fn contains(&self, trial: TrialId) -> bool {
+        self.trials.contains_key(&trial)
+    }
+
+    pub(super) fn on(&self, slot: SlotId) -> Option<TrialId> {
+        self.slots.get(&slot).copied()
+    }
+
+    /// Whether the trial is resident; if so, it continues with the next dispatch.
+    pub(super) fn mark_ready(&mut self, trial: TrialId) -> bool {
+        self.ready.extend(self.contains(trial).then_some(trial));
+        self.contains(trial)
+    }
+
+    pub(super) fn remove(&mut self, trial: TrialId) -> Option<Try> {
+        let last = self.trials.remove(&trial)?;
+        self.slots.remove(&last.slot);
+        self.ready.remove(&trial);
+        Some(last)
+    }
+}
+
+impl Engine {
+    /// Whether a unit of this study runs on the slot, or a process waits there.
+    pub fn holds(&self, slot: SlotId) -> bool {
+        self.running.get(slot).is_some() || self.residents.on(slot).is_some()
+    }
+
+    /// How many slots it holds.
+    pub fn slots_held(&self) -> usize {
+        self.running.len() + self.residents.len()
+    }
+
+    /// Keeps the slot of a finished unit for its trial, if it is free.
+    pub(super) fn reserve(&mut self, last: Try) {
+        let (trial, slot) = (last.unit.trial, last.slot);
+        if self.is_idle(slot) && !self.residents.contains(trial) {
+            self.residents.trials.insert(trial, last);
+            self.residents.slots.insert(slot, trial);
+            self.planner.occupy(slot, self.costs.of(trial), self.now);
+            self.running.mark_changed(slot);
+        }
+    }
+
+    /// A node repeats a result that an earlier leader committed: its process still waits there.
+    pub(super) fn adopt_resident(&mut self, last: Try, output: &Output) {
+        let id = last.unit.trial;
+        let trial = self.study.trial(id).filter(|trial| trial.end.is_none());
+        let is_current = trial.is_some_and(|trial| trial.last_state == Some(output.state));
+        let is_placed = self.running.slot_of(id).is_some() || self.residents.contains(id);
+        if is_current && !is_placed && last.fence.term < self.term && self.is_idle(last.slot) {
+            self.reserve(last);
+            self.settle(id);
+        }
+    }
+
+    /// Ends the trial's waiting process, if it has one.
+    pub(super) fn evict(&mut self, trial: TrialId) {
+        let Some(last) = self.residents.remove(trial) else { return };
+        self.with_planner(|planner, situation| planner.release(last.slot, situation));
+        self.running.mark_changed(last.slot);
+        self.commands.push_back(Command::StopUnit(last));
+    }
+
+    /// Evicts from one node, or from all.
+    pub(super) fn evict_all(&mut self, node: Option<NodeId>) {
+        let all = self.residents.slots.iter();
+        let there = all.filter(|(slot, _)| node.is_none_or(|node| slot.node == node));
+        for trial in there.map(|(_, trial)| *trial).collect::<Vec<_>>() {
+            self.evict(trial);
+            self.settle(trial);
+        }
+    }
+
+    /// Starts the next units of resident trials. Other studies' shares do not limit these.
+    pub(super) fn continue_residents(&mut self) {
+        while let Some(id) = self.residents.ready.pop_first() {
+            let (slot, trial) =
+                (self.residents.trials[&id].slot, &self.study.trials[id.0 as usize]);
+            let order = self.study.creation.spec.order;
+            let step = hop::open_steps(order, id, &trial.visited, self.study.partitions())[0];
+            let may_stay = self.view.node(slot.node).is_some_and(|node| match node.standing {
+                Standing::Alive | Standing::Suspected => true,
+                Standing::Draining => !trial.resumable,
+                Standing::Full => false,
+            });
+            if may_stay && self.view.has_slot(slot) && self.view.holds(slot.node, step) {
+                self.residents.remove(id);
+                self.start(Assignment { slot, trial: id, step });
+            } else {
+                self.evict(id);
+                self.line_up(id);
+            }
+        }
+    }
+
+    /// Whether a node that has not reported yet may still run a trial of this study.
+    pub(super) fn awaits_residents(&mut self) -> bool {
+        let all_reported = self.view.len() >= self.checkpoints.expected.unwrap_or(1);
+        self.residents.awaited_until.take_if(|until| all_reported || *until <= self.now);
+        self.residents.awaited_until.is_some()
+    }
+
+    /// Parks one waiting process for a trial that has no slot; false if there is no such pair.
+    pub(super) fn park_one(&mut self) -> bool {
+        let Some(ready) = self.planner.first_ready() else { return false };
+        // The median rule waits at every epoch, and only for earlier trials. Parking for a later one
+        // would restart every trial at every epoch.
+        let is_median = matches!(self.study.creation.spec.search.policy, PolicyKind::Median { .. });
+        let waiting = self.residents.trials.iter().filter(|(trial, _)| {
+            self.under_way.undecided().contains(trial) && (!is_median || ready < **trial)
+        });
+        let cheapest = waiting.min_by_key(|(_, last)| last.unit.epoch).map(|(trial, _)| *trial);
+        cheapest.map(|trial| self.evict(trial)).is_some()
+    }
+}

@@ -1,0 +1,59 @@
+//! What the engine knows about users' programs: their settings, and what their units tell it.
+
+use crate::resources::Request;
+use crate::unit::Metrics;
+use minicbor::{Decode, Encode};
+
+/// Default time between SIGTERM and SIGKILL, in seconds.
+pub const GRACE_SECONDS: u32 = 10;
+
+/// Default number of top trials whose files are kept.
+pub const KEEP: u32 = 3;
+
+/// The settings of a study that runs a user's program.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
+pub struct ProgramSpec {
+    /// What one trial needs.
+    #[n(0)]
+    pub resources: Request,
+    /// Regular expressions for printed metrics, in the order of the objectives.
+    #[n(1)]
+    pub patterns: Vec<String>,
+    /// Overrides [`GRACE_SECONDS`].
+    #[n(2)]
+    pub grace_seconds: Option<u32>,
+    /// Each trial is one process, as with commands and functions; classes and workers hop.
+    #[n(3)]
+    pub keeps_slots: bool,
+}
+
+/// The part of a unit's output that only commands and functions have.
+#[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
+pub struct ProgramOutput {
+    /// The trial's next unit belongs on the same slot, where its process waits.
+    #[n(0)]
+    pub holds_slot: bool,
+    /// A new process could continue from the checkpoint.
+    #[n(1)]
+    pub resumable: bool,
+    /// Recorded epochs that a restarted process trained again.
+    #[n(2)]
+    pub repeated_epochs: u32,
+    /// Problems that the user should know about.
+    #[n(3)]
+    pub warnings: Vec<String>,
+    /// Set when the program has exited successfully.
+    #[n(4)]
+    pub exit: Option<Exit>,
+}
+
+/// How a program finished.
+#[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
+pub struct Exit {
+    /// It never reported this unit's epoch. The checkpoint holds only its final files.
+    #[n(0)]
+    pub early: bool,
+    /// A function's return value.
+    #[n(1)]
+    pub returned: Option<Metrics>,
+}

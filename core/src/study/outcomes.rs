@@ -1,0 +1,119 @@
+//! What follows from a trial's results and its end: the leader, the top trials, retries, warnings.
+
+use super::{Contradiction, Phase, Study};
+use crate::ids::{Digest, Epoch, TrialId};
+use crate::record::{Commit, End};
+use crate::trial::{Best, Trial};
+use crate::unit::Failure;
+use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeMap;
+
+/// Further distinct warnings are only in the trials' logs.
+const WARNINGS_MAX: usize = 16;
+
+impl Study {
+    /// The failed trials, grouped by error, most frequent first. Errors that differ only in numbers
+    /// are one group, shown by its first.
+    pub fn failures(&self) -> Vec<(String, Vec<TrialId>)> {
+        let mut groups: BTreeMap<String, (String, Vec<TrialId>)> = BTreeMap::new();
+        for trial in &self.trials {
+            let Some(End::Failed(failure)) = &trial.end else { continue };
+            let error = failure.to_string();
+            let kind = error.replace(|it: char| it.is_ascii_digit() || "-.".contains(it), "");
+            groups.entry(kind).or_insert((error, Vec::new())).1.push(trial.id);
+        }
+        let mut groups: Vec<_> = groups.into_values().collect();
+        groups.sort_by_key(|(_, trials)| (Reverse(trials.len()), trials[0]));
+        groups
+    }
+
+    /// The best and the last checkpoints of the ended trials among [`crate::spec::Spec::keep`].
+    pub fn top_states(&self) -> impl Iterator<Item = Digest> {
+        self.top.iter().filter_map(|id| self.trial(*id)).flat_map(Trial::lasting).map(|it| it.state)
+    }
+
+    fn ranked(&self, id: TrialId) -> Option<(TrialId, Best)> {
+        Some((id, self.trial(id)?.best?))
+    }
+
+    fn compare(&self, a: &(TrialId, Best), b: &(TrialId, Best)) -> Ordering {
+        a.1.compare(&b.1, self.creation.spec.objective.direction).then(a.0.cmp(&b.0))
+    }
+
+    /// Keeps `best` up to date after one trial's value has changed.
+    pub(super) fn consider(&mut self, id: TrialId) {
+        let new = self.ranked(id);
+        if new.is_some_and(|new| self.best.is_none_or(|old| self.compare(&new, &old).is_le())) {
+            self.best = new;
+        } else if self.best.is_some_and(|(leader, _)| leader == id) {
+            let all = self.trials.iter().filter_map(|trial| self.ranked(trial.id));
+            self.best = all.min_by(|a, b| self.compare(a, b));
+        }
+    }
+
+    pub(super) fn rank_ended(&mut self, id: TrialId) {
+        let trial = &mut self.trials[id.0 as usize];
+        match trial.end {
+            Some(End::Completed) => trial.rank_completed(&self.creation.spec),
+            Some(End::Failed(Failure::Misread(_))) => {
+                self.is_misread |= self.trials.iter().all(|it| it.end != Some(End::Completed));
+                self.remove_standings(id, Epoch(1));
+                self.trials[id.0 as usize].discard_results();
+            }
+            _ => {}
+        }
+        self.consider(id);
+        let Some(keep) = self.creation.spec.keep else { return };
+        // A retry or a larger budget may have reopened some.
+        let others =
+            self.top.iter().filter(|it| **it != id && self.trials[it.0 as usize].end.is_some());
+        let mut top: Vec<_> = others.chain([&id]).filter_map(|it| self.ranked(*it)).collect();
+        top.sort_by(|a, b| self.compare(a, b));
+        for (dropped, _) in top.split_off(top.len().min(keep as usize)) {
+            self.trials[dropped.0 as usize].kept_best = None;
+        }
+        self.top = top.into_iter().map(|(id, _)| id).collect();
+    }
+
+    pub(super) fn discard_all_results(&mut self) {
+        self.trials.iter_mut().for_each(Trial::discard_results);
+        (self.best, self.top, self.standings) = (None, Vec::new(), Vec::new());
+    }
+
+    pub(super) fn retry(&mut self, id: TrialId) -> Result<(), Contradiction> {
+        let trial = self.trial(id).ok_or(Contradiction::UnknownTrial(id))?;
+        if !trial.can_retry() {
+            let (what, why) = (format!("retry of {id}"), "it has not failed".to_owned());
+            return Err(Contradiction::Progress { what, why });
+        }
+        if !trial.resumes_on_retry() {
+            self.remove_standings(id, Epoch(1));
+        }
+        self.trials[id.0 as usize].retry();
+        self.consider(id);
+        if matches!(self.phase, Phase::Ended(_)) {
+            self.phase = Phase::Running;
+        }
+        Ok(())
+    }
+
+    /// Policies no longer compare others with this trial's epochs, starting at `from`.
+    pub(super) fn remove_standings(&mut self, id: TrialId, from: Epoch) {
+        let epochs = self.standings.iter_mut().zip((1..).map(Epoch));
+        for (all, epoch) in epochs.skip_while(|(_, epoch)| *epoch < from) {
+            if let Some(standing) = self.trials[id.0 as usize].standing_at(epoch) {
+                all.remove(standing, self.creation.spec.objective.direction);
+            }
+        }
+    }
+
+    pub(super) fn note_program_output(&mut self, commit: &Commit) {
+        let Some(program) = &commit.output.program else { return };
+        self.repeated_epochs += u64::from(program.repeated_epochs);
+        for warning in &program.warnings {
+            if self.warnings.len() < WARNINGS_MAX || self.warnings.contains_key(warning) {
+                self.warnings.entry(warning.clone()).or_default().insert(commit.unit.trial);
+            }
+        }
+    }
+}
