@@ -12,5 +12,11 @@ services:
     # What programs leave behind is somebody's to take away.
     init: true
     tmpfs:
-      - /tmp:size=4g,mode=1777
+      - /tmp:size=4g,mode=1777,exec
+    # Download caches and unpacked projects.
+    volumes:
+      - caches:/var/cache/wallaby
     mem_limit: ${WALLABY_MEMORY:-4g}
+
+volumes:
+  caches:

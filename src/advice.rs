@@ -1,10 +1,11 @@
 //! What a study may say and most likely does not mean: told before it runs, refused never.
 
-use crate::code::unknown_names;
 use crate::launch::Understood;
 use crate::study_file::usual_direction;
+use wallaby_core::space::Domain;
 use wallaby_core::spec::{Direction, PolicyKind};
 use wallaby_core::value::Value;
+use wallaby_programs::{RESUMES, template};
 
 /// The doubts about a study whose data was understood, a sentence each.
 pub(crate) fn doubts(understood: &Understood) -> Vec<String> {
@@ -16,6 +17,9 @@ pub(crate) fn doubts(understood: &Understood) -> Vec<String> {
         .chain(idle(understood))
         .chain(unread(understood))
         .chain(unstopped(understood))
+        .chain(restarts(understood))
+        .chain(empty_flag(understood))
+        .chain(single_epoch(understood))
         .collect()
 }
 
@@ -45,11 +49,16 @@ fn unread(understood: &Understood) -> Option<String> {
     let model = understood.spec.models.0.first()?;
     let command = model.get("command").and_then(Value::as_text)?;
     let names = understood.spec.search.space.domains.keys();
-    let searched: Vec<&str> = names.clone().map(String::as_str).collect();
-    if let Some(name) = unknown_names(command, model, &searched).first() {
+    let is_known = |name: &str| {
+        model.contains_key(name)
+            || names.clone().any(|it| it == name)
+            || template::BUILTINS.contains(&name)
+    };
+    let used = template::names(command, &is_known);
+    if let Some(name) = used.iter().find(|name| !is_known(name)) {
         return Some(format!("{{{name}}} in model.command is no parameter, and stays as it is"));
     }
-    let unread = names.filter(|name| !command.contains(&format!("{{{name}}}")));
+    let unread = names.filter(|name| !used.contains(name));
     let unread: Vec<String> = unread.map(|name| format!("{{{name}}}")).collect();
     let (is, it) = if unread.len() == 1 { ("is", "it") } else { ("are", "them") };
     (!unread.is_empty() && !command.contains("WALLABY")).then(|| {
@@ -74,5 +83,44 @@ fn backwards(understood: &Understood) -> Option<String> {
         format!(
             "objective.direction = \"{given}\": looks for the worst {metric}; is \"{meant}\" meant?"
         )
+    })
+}
+
+/// A policy that parks trials, with a program that cannot resume.
+fn restarts(understood: &Understood) -> Option<String> {
+    let spec = &understood.spec;
+    let parks =
+        matches!(spec.search.policy, PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. });
+    let resumes = spec.models.0.first()?.get(RESUMES)? == &Value::Bool(true);
+    (parks && !resumes && spec.budget.epochs > 1).then(|| {
+        "search.policy parks trials at each rung, and this program cannot resume: promoted trials restart \
+         and repeat their epochs. Use policy = \"asha\" or \"median\", which keep a trial running, or \
+         checkpoint to $WALLABY_FOLDER and set model.resumes = true".to_owned()
+    })
+}
+
+/// A flag that is meant to be left out, and would become an empty argument.
+fn empty_flag(understood: &Understood) -> Option<String> {
+    let command = understood.spec.models.0.first()?.get("command")?.as_text()?;
+    understood.spec.search.space.domains.iter().find_map(|(name, domain)| {
+        let Domain::Choice(values) = domain else { return None };
+        let flag = values.iter().filter_map(Value::as_text).find(|it| it.starts_with('-'))?;
+        let is_argument = command.split_whitespace().any(|word| word == format!("{{{name}}}"));
+        (is_argument && values.contains(&"".into())).then(|| {
+            format!(
+                "search.space.{name}: \"\" is passed as an empty argument; for an on/off flag, search \
+                 [true, false] and write {{{name}:{flag}}} in model.command"
+            )
+        })
+    })
+}
+
+fn single_epoch(understood: &Understood) -> Option<String> {
+    let spec = &understood.spec;
+    let wants_best = understood.file.objective.epoch == Some(None);
+    (wants_best && spec.keeps_slots() && spec.budget.epochs == 1).then(|| {
+        "objective.epoch = \"best\" has no effect with one epoch, where the last value counts; set \
+         budget.epochs to the number of reports"
+            .to_owned()
     })
 }

@@ -4,13 +4,14 @@ use crate::error::Error;
 use crate::json;
 use crate::run_folder::RunFolder;
 use serde_json::Value as Json;
+use std::sync::Arc;
 use wallaby_actors::workbench::Workbench;
 use wallaby_core::ids::TrialId;
 use wallaby_core::seed::Seed;
 use wallaby_core::study::Study;
 use wallaby_core::unit::Metrics;
 use wallaby_data::Partition;
-use wallaby_train::{Family, Progress, Unit, UnitError};
+use wallaby_train::{Family, Hosting, Progress, Unit, UnitError};
 
 /// What the best model scored over the test rows.
 const TEST: &str = "best/test.json";
@@ -57,7 +58,24 @@ impl BestModel<'_> {
         let seed = Seed::of_trial(self.bench.seed, self.trial);
         let device = self.bench.devices.first();
         let first = Unit::first(config, &self.bench.problem, seed, device, &progress);
-        let unit = Unit { unit_seed: seed.child("prediction"), state: Some(self.state), ..first };
+        let mut hosting = Hosting { trial: self.trial.0, log: None, ..self.bench.hosting.clone() };
+        if let Some(originals) = hosting
+            .project
+            .as_ref()
+            .filter(|_| config.contains_key("class"))
+            .and_then(|it| it.originals())
+        {
+            crate::cli::report(
+                "the code has changed since the study started: using the run's copy of it",
+            );
+            hosting.project = Some(Arc::new(originals));
+        }
+        let unit = Unit {
+            unit_seed: seed.child("prediction"),
+            state: Some(self.state),
+            hosting: &hosting,
+            ..first
+        };
         ask(*family, &unit).map_err(|error| match error {
             UnitError::NoPrediction { .. } => Error::Usage(error.to_string()),
             _ => Error::Unexpected(format!("{}: {error}", self.trial)),

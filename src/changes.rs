@@ -19,11 +19,12 @@ const FREE: [&str; 8] = [
     "model.folder",
 ];
 /// Keys of which a run can be given other values.
-const BUDGET: [(&str, &str); 5] = [
+const BUDGET: [(&str, &str); 6] = [
     ("budget.trials", "--trials"),
     ("budget.epochs", "--epochs"),
     ("budget.wall_clock", "--wall-clock"),
     ("budget.compute", "--compute"),
+    ("budget.trial_timeout", "--trial-timeout"),
     ("budget.target", "--target"),
 ];
 

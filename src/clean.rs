@@ -1,6 +1,7 @@
 //! What may go of a run, and its removal: checkpoints and partitions of a run that has ended, or
 //! a whole run. Never touches a run in use, a file that is not Wallaby's, or the best model.
 
+use crate::code::ORIGINALS;
 use crate::description::weigh;
 use crate::error::Error;
 use crate::open_run::LOGS;
@@ -20,8 +21,8 @@ use wallaby_core::ids::Digest;
 use wallaby_core::study::Phase;
 
 /// The folders that Wallaby makes in a run folder. Others may have put something into them.
-const FOLDERS: [&str; 8] =
-    ["blobs", "running", orders::FOLDER, "best", "export", TENSORBOARD, LOGS, ORIGINAL];
+const FOLDERS: [&str; 9] =
+    ["blobs", "running", orders::FOLDER, "best", "export", TENSORBOARD, LOGS, ORIGINAL, ORIGINALS];
 
 /// The files that Wallaby writes, but for those of `blobs/` and `running/`. `run.json` goes last
 /// but for the lock: as long as it is there, a removal that was interrupted can be done again.
@@ -126,10 +127,11 @@ impl Plan {
         }
         // Partitions of format 1 cannot be rebuilt from their source.
         let data = recorded.study.creation.manifest.blobs();
-        for blob in data.filter(|_| recorded.study.began_in_format_1()) {
-            if let Some(at) = digests.iter().position(|digest| *digest == blob.digest) {
+        let data = data.filter(|_| recorded.study.began_in_format_1()).map(|blob| blob.digest);
+        for kept in data.chain(results::irreplaceable(&recorded.study)) {
+            if let Some(at) = digests.iter().position(|digest| *digest == kept) {
                 digests.swap_remove(at);
-                bytes = bytes.saturating_sub(blob.bytes);
+                bytes = bytes.saturating_sub(weigh(&store.path(&kept)).1);
             }
         }
         let files = digests.len() as u64;
@@ -189,8 +191,9 @@ fn own(folder: &RunFolder) -> Vec<PathBuf> {
     let journals = entries(folder.path()).into_iter().filter(|path| is_journal_aside(path));
     let files =
         FILES.map(|name| folder.join(name)).into_iter().flat_map(|path| [aside(&path), path]);
-    let of_best =
-        [results::FILES, results::CODE].into_iter().flat_map(|name| below(&folder.join(name)));
+    let of_best = [results::FILES, results::FINAL, results::CODE, ORIGINALS]
+        .into_iter()
+        .flat_map(|name| below(&folder.join(name)));
     let events =
         below(&folder.join(TENSORBOARD)).into_iter().filter(|it| name_of(it).ends_with(".wallaby"));
     let logs = entries(&folder.join(LOGS)).into_iter().filter(|path| is_log(path));

@@ -30,6 +30,7 @@ mod predict;
 mod reading;
 mod report;
 mod resume;
+mod retry;
 mod run;
 mod run_path;
 mod show;
@@ -81,6 +82,7 @@ enum Command {
     Check(check::CheckArgs),
     Resume(resume::ResumeArgs),
     Extend(extend::ExtendArgs),
+    Retry(retry::RetryArgs),
     Enqueue(enqueue::EnqueueArgs),
     Models(models::ModelsArgs),
     Devices(devices::DevicesArgs),
@@ -190,6 +192,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Check(args) => check::check(&args, &registry),
         Command::Resume(args) => resume::resume(&args, &registry),
         Command::Extend(args) => extend::extend(&args, &registry),
+        Command::Retry(args) => retry::retry(&args, &registry),
         Command::Enqueue(args) => enqueue::enqueue(&args, &registry),
         Command::Models(args) => models::models(&args, &registry),
         Command::Devices(args) => devices::devices(&args),

@@ -12,6 +12,7 @@ mod distant;
 mod error;
 mod fetch;
 pub(crate) mod login;
+mod programs;
 mod records;
 pub(crate) mod serve;
 mod submission;

@@ -1,33 +1,46 @@
-//! The code that a study names: whether it is there before the study runs, and how it travels to a cluster.
-//! Runs nothing of it.
+//! A study's code: how it is tied to the study, how it travels, and what it runs with.
+
+mod entry_point;
+pub(crate) mod resources;
+
+pub(crate) use entry_point::missing;
 
 use crate::description::bytes_text;
 use crate::error::Error;
+use crate::recorded::Facts;
+use crate::study_file::StudyFile;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::workbench::Source;
 use wallaby_core::ids::Digest;
 use wallaby_core::models::Models;
-use wallaby_core::value::{Config, Value};
-use wallaby_train::program::{FOLDER, is_inside};
+use wallaby_core::record::Creation;
+use wallaby_core::space::Domain;
+use wallaby_core::value::Value;
+use wallaby_data::mistake::counted;
+use wallaby_programs::project::Project;
+use wallaby_programs::project::archive::{self, Selection};
+use wallaby_programs::project::sources::Sources;
+use wallaby_programs::{FOLDER, is_inside};
 
-/// What counts as code.
-const ENDINGS: [&str; 10] = ["py", "sh", "r", "R", "jl", "json", "toml", "yaml", "yml", "cfg"];
+/// Where a run folder keeps copies of the tracked sources.
+pub(crate) const ORIGINALS: &str = "code";
 
-/// More is no code. It travels in the record that begins the study.
-const BYTES_MAX: usize = 1_000_000;
+/// Longer lists of files are cut.
+const LISTED_MAX: usize = 10;
 
-/// Texts by their path in the folder of a model.
+/// The code of a format 2 cluster study, which is part of its first record: texts by path.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "BTreeMap<String, String>")]
-pub(crate) struct Code(BTreeMap<String, String>);
+pub(crate) struct InlineCode(BTreeMap<String, String>);
 
-impl TryFrom<BTreeMap<String, String>> for Code {
+impl TryFrom<BTreeMap<String, String>> for InlineCode {
     type Error = String;
 
-    /// Whoever sends code may write nowhere else.
     fn try_from(files: BTreeMap<String, String>) -> Result<Self, String> {
         match files.keys().find(|path| !is_inside(path)) {
             Some(path) => Err(format!("the code {path:?} lies outside of its folder")),
@@ -36,141 +49,124 @@ impl TryFrom<BTreeMap<String, String>> for Code {
     }
 }
 
-impl Code {
-    /// All that lies in the folders of the models. Empty for models that are no programs.
-    ///
-    /// # Errors
-    /// It cannot be read, or is too much.
-    pub(crate) fn of(models: &Models) -> Result<Self, Error> {
-        let mut code = Self::default();
-        for folder in models.0.iter().filter_map(|model| model.get(FOLDER)?.as_text()) {
-            if !code.collect(Path::new(folder), "")? {
-                let most = bytes_text(BYTES_MAX as u64);
-                let why = format!(
-                    "its code has more than {most}, expected less; put the code into a folder without data"
-                );
-                return Err(Error::Unfit(format!("model.folder = {folder:?}: {why}")));
-            }
-        }
-        Ok(code)
-    }
-
-    /// Takes in a folder; whether it is not too much.
-    fn collect(&mut self, folder: &Path, inside: &str) -> Result<bool, Error> {
-        let refused = |source| Error::file(folder, source);
-        for entry in fs::read_dir(folder).map_err(refused)? {
-            let entry = entry.map_err(refused)?;
-            let path = entry.path();
-            let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
-            let is_others = name.starts_with('.')
-                || name == "__pycache__"
-                || ["pyvenv.cfg", "run.json"].iter().any(|mark| path.join(mark).exists());
-            let ending = path.extension().and_then(|ending| ending.to_str()).unwrap_or_default();
-            let place = format!("{inside}{name}");
-            // A link to a folder may lead back here.
-            if entry.file_type().map_err(refused)?.is_dir() {
-                if !is_others && !self.collect(&path, &format!("{place}/"))? {
-                    return Ok(false);
-                }
-            } else if path.is_file() && !is_others && ENDINGS.contains(&ending) {
-                let bytes = path.metadata().map_err(refused)?.len() as usize;
-                if self.bytes() + bytes > BYTES_MAX {
-                    return Ok(false);
-                }
-                let text =
-                    fs::read_to_string(&path).map_err(|source| Error::file(&path, source))?;
-                self.0.insert(place, text);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Whether there is none.
+impl InlineCode {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many files there are.
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// How much it is.
-    pub(crate) fn bytes(&self) -> usize {
-        self.0.values().map(String::len).sum()
-    }
-
-    /// What it is known by.
-    pub(crate) fn digest(&self) -> Digest {
-        Digest::of(&serde_json::to_vec(self).expect("texts are JSON"))
-    }
-
-    /// The files, with their paths.
-    pub(crate) fn files(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.0.iter()
-    }
-
-    /// As programs are given it; `None` if there is none.
-    pub(crate) fn to_hosting(&self) -> Option<Arc<BTreeMap<String, String>>> {
-        (!self.is_empty()).then(|| Arc::new(self.0.clone()))
+    pub(crate) fn unpack(&self, target: &Path) -> std::io::Result<()> {
+        self.0.iter().try_for_each(|(name, text)| {
+            let path = target.join(name);
+            path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text))
+        })
     }
 }
 
-/// What is missing, in words.
-pub(crate) fn missing(models: &Models) -> Option<String> {
-    models.0.iter().find_map(|model| {
-        let text = |name: &str| model.get(name).and_then(Value::as_text);
-        let folder = text(FOLDER)?;
-        let of_python = [("function", "def"), ("class", "class")].into_iter();
-        let found =
-            of_python.filter_map(|(key, word)| missing_in_python(key, word, text(key)?, folder));
-        let commands = ["command", "worker"].into_iter();
-        let scripts = commands.filter_map(|key| missing_script(key, text(key)?, folder));
-        found.chain(scripts).next()
+/// The project folder; `None` for built-in models.
+pub(crate) fn folder_of(models: &Models) -> Option<&Path> {
+    models.0.first()?.get(FOLDER)?.as_text().map(Path::new)
+}
+
+/// The files that a study's program depends on.
+pub(crate) fn sources_of(file: &StudyFile) -> Sources {
+    let (Some(folder), Some(program)) = (folder_of(&file.models), &file.program) else {
+        return Sources::default();
+    };
+    let searched = file.search.space.domains.values().flat_map(|domain| match domain {
+        Domain::Choice(values) | Domain::Ordered(values) => values.as_slice(),
+        _ => &[],
+    });
+    let fixed =
+        file.models.0.iter().flatten().filter(|(name, _)| *name != FOLDER).map(|(_, value)| value);
+    let texts: Vec<&str> = fixed.chain(searched).filter_map(Value::as_text).collect();
+    Sources::find(folder, &texts, &program.rules)
+}
+
+/// The files in `folder` that are not what a stored study started with.
+pub(crate) fn changed<'a>(stored: &'a Facts, folder: &Path) -> Vec<&'a str> {
+    let inline =
+        stored.code.0.iter().filter(|(name, text)| {
+            fs::read_to_string(folder.join(name)).ok().as_ref() != Some(text)
+        });
+    inline.map(|(name, _)| name.as_str()).chain(stored.sources.changed(folder)).collect()
+}
+
+/// `a, b, c and 4 more`.
+pub(crate) fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+    let mut items = items.into_iter();
+    let first =
+        items.by_ref().take(LISTED_MAX).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
+    match items.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
+
+/// An archive, and lines on what it has and lacks.
+type Packed = (Vec<u8>, Vec<String>);
+
+/// The project's snapshot. `private` never goes along.
+pub(crate) fn pack(file: &StudyFile, private: &[&Path]) -> Result<Option<Packed>, Error> {
+    let (Some(folder), Some(program)) = (folder_of(&file.models), &file.program) else {
+        return Ok(None);
+    };
+    let data = &file.data.spec.source;
+    let elsewhere: Vec<_> =
+        private.iter().map(PathBuf::from).chain([data.folder.join(&data.path)]).collect();
+    let selection = Selection::of(folder, &program.rules, &elsewhere).map_err(Error::Unfit)?;
+    let (files, bytes) =
+        (counted(selection.files.len() as u64, "file", "files"), bytes_text(selection.bytes()));
+    let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, reason) in &selection.skipped {
+        reasons.entry(reason).or_default().push(name);
+    }
+    let sources = sources_of(file);
+    for name in sources.paths().filter(|name| !is_inside(name)) {
+        reasons.entry("used, but outside model.folder").or_default().push(name);
+    }
+    let mut lines =
+        vec![format!("code snapshot: {files}, {bytes}; see code.include and code.exclude")];
+    lines.extend(
+        reasons.iter().map(|(reason, names)| format!("stays behind ({reason}): {}", listed(names))),
+    );
+    Ok(Some((selection.pack(folder).map_err(Error::Unfit)?, lines)))
+}
+
+/// Identifies the submitting account on its host. Nodes give its studies one user and one cache.
+pub(crate) fn owner() -> String {
+    let account =
+        (rustix::system::uname().nodename().to_owned(), rustix::process::getuid().as_raw());
+    Digest::of(format!("{account:?}").as_bytes()).to_string()
+}
+
+/// The code that a study's units run. A snapshot is unpacked under `parent`.
+pub(crate) fn project(
+    creation: &Creation,
+    facts: &Facts,
+    blobs: &Arc<BlobStore>,
+    source: &Arc<Source>,
+    parent: PathBuf,
+) -> Option<Project> {
+    let folder = folder_of(&creation.spec.models)?.to_owned();
+    let (blobs, source, inline) = (Arc::clone(blobs), Arc::clone(source), facts.code.clone());
+    Some(match creation.manifest.code.map(|blob| blob.digest) {
+        Some(digest) => Project::packed(
+            parent,
+            Box::new(move |target| {
+                let read = || blobs.get(&digest).map_err(|error| error.to_string());
+                let bytes = read()
+                    .or_else(|error| source(digest).map_err(|_| error).and_then(|()| read()))?;
+                archive::unpack(&bytes, target).map_err(|error| error.to_string())
+            }),
+        ),
+        None if inline.is_empty() => Project::in_place(
+            folder,
+            facts.sources.clone(),
+            blobs.folder().with_file_name(ORIGINALS),
+        ),
+        None => Project::packed(
+            parent,
+            Box::new(move |target| inline.unpack(target).map_err(|it| it.to_string())),
+        ),
     })
-}
-
-/// A file, or a name in it.
-fn missing_in_python(key: &str, word: &str, place: &str, folder: &str) -> Option<String> {
-    let Some((file, name)) = place.rsplit_once(':') else {
-        let problem = "expected a file and a name in it, such as \"train.py:Digits\"";
-        return Some(format!("model.{key} = {place:?}: {problem}"));
-    };
-    let path = Path::new(folder).join(file);
-    let Ok(text) = std::fs::read_to_string(&path) else {
-        return Some(format!("model.{key} = {place:?}: {} cannot be read", path.display()));
-    };
-    // It may come from elsewhere, so any mention will do.
-    (!text.contains(name)).then(|| {
-        let path = path.display();
-        format!("model.{key} = {place:?}: {path} has no {name}, expected `{word} {name}` in it")
-    })
-}
-
-/// A script that an interpreter would not find.
-fn missing_script(key: &str, command: &str, folder: &str) -> Option<String> {
-    let mut words = command.split_whitespace();
-    let interpreter = words.next()?.rsplit('/').next()?;
-    let script = words.next().filter(|word| word.ends_with(".py") || word.ends_with(".sh"))?;
-    let is_known = ["python", "sh", "bash"].iter().any(|name| interpreter.starts_with(name));
-    let path = Path::new(folder).join(script);
-    (is_known && !path.exists())
-        .then(|| format!("model.{key} = {command:?}: {} is not there", path.display()))
-}
-
-/// Names in braces that stand for no parameter of a command.
-pub(crate) fn unknown_names<'a>(
-    command: &'a str,
-    config: &Config,
-    searched: &[&str],
-) -> Vec<&'a str> {
-    let is_name = |name: &&str| {
-        !name.is_empty()
-            && name.chars().all(|letter| letter.is_alphanumeric() || "_.-".contains(letter))
-    };
-    let parts = command.split('{').collect::<Vec<_>>();
-    let names = parts.windows(2).filter(|pair| !pair[0].ends_with('$'));
-    let names = names.filter_map(|pair| pair[1].split_once('}').map(|(name, _)| name));
-    let is_known = |name: &&str| config.contains_key(*name) || searched.contains(name);
-    names.filter(is_name).filter(|name| !is_known(name)).collect()
 }

@@ -1,6 +1,7 @@
 //! What was understood of a study's data, for people: a line for each column, and why the task is
 //! what it is.
 
+use crate::code::{listed, sources_of};
 use crate::launch::Understood;
 use crate::printed::{Checked, Column};
 use crate::table::aligned;
@@ -41,8 +42,9 @@ pub(crate) fn data_table(understood: &Understood) -> String {
 
 /// The same for programs, with what is searched.
 pub(crate) fn checked(understood: &Understood, search: String) -> Checked {
+    let code = sources_of(&understood.file).paths().map(str::to_owned).collect();
     let Some(plan) = &understood.plan else {
-        return Checked { source: of_program(understood), search, ..Checked::default() };
+        return Checked { source: of_program(understood), search, code, ..Checked::default() };
     };
     let column =
         |ColumnSummary { name, holds, missing, becomes }| Column { name, holds, missing, becomes };
@@ -56,6 +58,7 @@ pub(crate) fn checked(understood: &Understood, search: String) -> Checked {
         why: Some(plan.why.clone()),
         rows: Some(plan.rows()),
         search,
+        code,
     }
 }
 
@@ -79,7 +82,15 @@ fn of_program(understood: &Understood) -> String {
     let setting = |name: &str| understood.spec.models.0.iter().find_map(|model| model.get(name));
     let program = ["command", "function"].into_iter().find_map(setting);
     let [program, folder] = [program, setting(FOLDER)].map(|it| it.and_then(Value::as_text));
-    format!("{}\nruns in {}\n", program.unwrap_or_default(), folder.unwrap_or_default())
+    let (sources, folder) = (sources_of(&understood.file), folder.unwrap_or_default());
+    let place = match understood.archive {
+        Some(_) => format!("a snapshot of {folder}"),
+        None if sources.is_empty() => folder.to_owned(),
+        None => {
+            format!("{folder}, and pauses if one of these changes: {}", listed(sources.paths()))
+        }
+    };
+    format!("{}\nruns in {place}\n", program.unwrap_or_default())
 }
 
 /// Neighbours that become the same are one line: `pixel_0 … pixel_783`.

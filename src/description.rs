@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::moment;
 use crate::overview::{Progress, State};
 use crate::printed::{self, Sizes};
-use crate::progress::{duration, end_word, number};
+use crate::progress::{duration, end_word, number, problem_lines};
 use crate::ranking::without_best;
 use crate::recorded::{Facts, Recorded};
 use crate::results;
@@ -14,10 +14,12 @@ use crate::table::aligned;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::path::Path;
+use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_core::ids::Digest;
 use wallaby_core::models::{FAMILY, family_of};
 use wallaby_core::record::Conclusion;
 use wallaby_core::space::{Condition, Domain, Scale};
+use wallaby_core::spec::SamplerKind;
 use wallaby_core::study::{FORMAT_1_CLASS, Phase, Study};
 use wallaby_core::value::{Config, Value};
 use wallaby_data::Task;
@@ -79,6 +81,8 @@ impl<'a> Description<'a> {
             ("best", best.unwrap_or_else(|| without_best(study))),
             ("data", self.data_text()),
         ];
+        let heads = std::iter::once("problems").chain(std::iter::repeat(""));
+        facts.extend(heads.zip(problem_lines(study, &self.recorded.title())));
         facts.extend(self.model_lines());
         facts.push(("search", self.search_text()));
         facts.extend(self.space_lines());
@@ -206,6 +210,7 @@ impl<'a> Description<'a> {
             (_, Phase::Ended(Conclusion::Cancelled)) => Some("it was cancelled".to_owned()),
             _ => (!causes.is_empty()).then(|| causes.join("\n")),
         };
+        let search = &study.creation.spec.search;
         let owned = |(name, share): (&str, f64)| (name.to_owned(), share);
         printed::Study {
             run: recorded.title(),
@@ -219,6 +224,10 @@ impl<'a> Description<'a> {
             trials: self.progress.trials,
             epochs: study.creation.spec.budget.epochs,
             trials_by_end: self.ends(),
+            grid_points: search.space.grid_len().filter(|_| search.sampler == SamplerKind::Grid),
+            failures: FailureGroup::all_of(study),
+            warnings: study.warnings.keys().cloned().collect(),
+            repeated_epochs: study.repeated_epochs,
             best: recorded.best_trial(weights),
             importance: study.importance().map(|shares| shares.into_iter().map(owned).collect()),
             data: printed::Data {

@@ -14,6 +14,7 @@ pub(crate) fn text(value: impl Serialize) -> String {
 /// A hyper-parameter's value.
 pub(crate) fn value(value: &Value) -> Json {
     match value {
+        Value::Null => Json::Null,
         Value::Bool(flag) => json!(flag),
         Value::Int(number) => json!(number),
         Value::Float(number) => Number::from_f64(*number).map_or(Json::Null, Json::Number),

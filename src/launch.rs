@@ -1,20 +1,21 @@
 //! From a study file to a study that can run: understands and cuts the data, and sets up what units
 //! work with.
 
-use crate::code::{self, Code};
+mod site;
+
+pub(crate) use site::{Site, workbench};
+
+use crate::code;
 use crate::error::Error;
 use crate::known;
 use crate::recorded::{Facts, facts_of};
 use crate::scratch::Scratch;
 use crate::study_file::StudyFile;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_actors::blobs::BlobStore;
-use wallaby_actors::fault::Faults;
-use wallaby_actors::memory::Memory;
-use wallaby_actors::workbench::{Source, Workbench};
-use wallaby_core::constraint::Constraint;
+use wallaby_actors::workbench::Source;
 use wallaby_core::ids::{Digest, NodeId};
 use wallaby_core::parameter::Parameter;
 use wallaby_core::record::{Blob, Creation, Manifest};
@@ -23,13 +24,10 @@ use wallaby_data::{
     DataError, DataPlan, DataSpec, HeldBack, PartFile, Partition, Parts, Problem, Target, Task,
     Tell, Transform, UPLOADS,
 };
-use wallaby_train::{Devices, Hosting, Registry};
+use wallaby_train::Registry;
 
 /// The only node of a run on one machine.
 pub(crate) const THIS_NODE: NodeId = NodeId(1);
-
-/// The environment variable that injects faults, for tests of the real program.
-const FAULTS: &str = "WALLABY_FAULTS";
 
 /// A study whose data was understood.
 pub(crate) struct Understood {
@@ -37,13 +35,13 @@ pub(crate) struct Understood {
     /// `None` if a program of the user's reads data of its own, or if the data is cut.
     pub(crate) plan: Option<DataPlan>,
     /// The data if it is that of another study.
-    pub(crate) cut: Option<Manifest>,
+    pub(crate) cut: Option<(Manifest, Transform)>,
     pub(crate) problem: Problem,
     pub(crate) spec: Spec,
     /// What its owner may not expect, a sentence each.
     pub(crate) remarks: Vec<String>,
-    /// The code that it takes along to a cluster.
-    pub(crate) code: Code,
+    /// The snapshot of its project, unless that runs in place.
+    pub(crate) archive: Option<Vec<u8>>,
 }
 
 /// A study whose data is cut: it can begin.
@@ -161,7 +159,7 @@ pub(crate) fn understand(file: StudyFile, tell: Tell) -> Result<Understood, Erro
         }
     };
     let spec = file.spec(&problem).map_err(Error::Mistakes)?;
-    Ok(Understood { file, plan, cut: None, problem, spec, remarks, code: Code::default() })
+    Ok(Understood { file, plan, cut: None, problem, spec, remarks, archive: None })
 }
 
 /// The same with the data of another study, which is cut already.
@@ -176,10 +174,11 @@ pub(crate) fn understand_with(
         let why = format!("expected the same as in {name}, whose data is used");
         return Err(Error::Unfit(format!("data.{key}: {why}")));
     }
-    let (problem, cut) = (facts_of(other)?.problem, Some(other.manifest.clone()));
+    let Facts { problem, transform, .. } = facts_of(other)?;
+    let cut = Some((other.manifest.clone(), transform));
     let spec = file.spec(&problem).map_err(Error::Mistakes)?;
     let remarks = vec![format!("its data is that of {name}, and is not read again")];
-    Ok(Understood { file, plan: None, cut, problem, spec, remarks, code: Code::default() })
+    Ok(Understood { file, plan: None, cut, problem, spec, remarks, archive: None })
 }
 
 impl Understood {
@@ -242,28 +241,49 @@ impl Understood {
         Ok(self)
     }
 
+    /// With a snapshot of its project, if it has one. `private` files stay behind.
+    pub(crate) fn with_snapshot(mut self, private: &[&Path]) -> Result<Self, Error> {
+        if let Some((archive, lines)) = code::pack(&self.file, private)? {
+            self.archive = Some(archive);
+            self.remarks.extend(lines);
+        }
+        Ok(self)
+    }
+
+    /// The same, only if `code.snapshot` asks for it.
+    pub(crate) fn for_local_run(self) -> Result<Self, Error> {
+        if self.file.program.as_ref().is_some_and(|it| it.snapshot) {
+            self.with_snapshot(&[])
+        } else {
+            Ok(self)
+        }
+    }
+
     /// Cuts the data, in a new folder in `parent`.
     pub(crate) fn prepare(self, parent: &Path) -> Result<Prepared, Error> {
-        let Self { file, plan, cut, problem, spec, code, .. } = self;
+        let Self { file, plan, cut, problem, spec, archive, .. } = self;
         // Whether a run folder can be made there, others say better.
         let folder = Scratch::new(parent).or_else(|_| Scratch::new(&std::env::temp_dir()))?;
-        let (parts, manifest) = match (plan, cut) {
-            (_, Some(cut)) => (Vec::new(), cut),
+        let (mut parts, mut manifest, transform) = match (plan, cut) {
+            (_, Some((cut, transform))) => (Vec::new(), cut, transform),
             (Some(plan), _) => {
                 let parts = plan.cut(folder.path()).map_err(|error| blamed(&file, error))?;
-                manifest_of(parts, Facts { problem, transform: plan.transform, code: code.clone() })
+                manifest_of(parts, plan.transform)
             }
-            (None, None) => {
-                let transform = Transform::default();
-                manifest_of(
-                    nothing(folder.path())?,
-                    Facts { problem, transform, code: code.clone() },
-                )
-            }
+            (None, None) => manifest_of(nothing(folder.path())?, Transform::default()),
         };
+        let mut facts = Facts::new(problem, transform);
+        let archive =
+            archive.map(|bytes| part_file(folder.join("code.tar"), &bytes)).transpose()?;
+        match archive {
+            Some(_) => facts.owner = Some(code::owner()),
+            None => facts.sources = code::sources_of(&file),
+        }
+        (manifest.code, manifest.problem) = (archive.as_ref().map(blob), facts.to_json());
+        parts.extend(archive);
         let mut whole = file.fingerprint().0.to_vec();
-        if !code.is_empty() {
-            whole.extend(code.digest().0);
+        if !facts.sources.is_empty() {
+            whole.extend(facts.sources.digest().0);
         }
         manifest.blobs().for_each(|blob| whole.extend(blob.digest.0));
         if !spec.search.known.is_empty() {
@@ -291,25 +311,28 @@ impl Prepared {
 }
 
 /// The files of the data, and what the journal has of them.
-fn manifest_of(parts: Parts, facts: Facts) -> (Vec<PartFile>, Manifest) {
+fn manifest_of(parts: Parts, transform: Transform) -> (Vec<PartFile>, Manifest, Transform) {
     let Parts { partitions, validation, test } = parts;
     let manifest = Manifest {
         partitions: partitions.iter().map(blob).collect(),
         validation: blob(&validation),
         test: test.as_ref().map(blob),
-        problem: facts.to_json(),
+        problem: String::new(),
+        code: None,
     };
-    (partitions.into_iter().chain([validation]).chain(test).collect(), manifest)
+    (partitions.into_iter().chain([validation]).chain(test).collect(), manifest, transform)
 }
 
 /// A partition, and the same to validate with, for those who read data of their own: every node has them.
 fn nothing(folder: &Path) -> Result<Parts, Error> {
-    let path = folder.join("nothing.safetensors");
     let bytes = Partition::of_numbers(1, vec![0.0], Target::Values(vec![0.0])).to_bytes(None);
-    std::fs::write(&path, &bytes).map_err(|source| Error::file(&path, source))?;
-    let digest = Digest::of(&bytes).0;
-    let part = PartFile { path, digest, rows: 1, bytes: bytes.len() as u64 };
+    let part = part_file(folder.join("nothing.safetensors"), &bytes)?;
     Ok(Parts { partitions: vec![part.clone()], validation: part, test: None })
+}
+
+fn part_file(path: PathBuf, bytes: &[u8]) -> Result<PartFile, Error> {
+    std::fs::write(&path, bytes).map_err(|source| Error::file(&path, source))?;
+    Ok(PartFile { path, digest: Digest::of(bytes).0, rows: 1, bytes: bytes.len() as u64 })
 }
 
 fn blob(part: &PartFile) -> Blob {
@@ -322,77 +345,6 @@ fn blamed(file: &StudyFile, error: DataError) -> Error {
     let before: String =
         errors.iter().map(|error| format!("{}{error}\n", file.blame(error))).collect();
     Error::StudyData { blame: before + &file.blame(&error), error: Box::new(error) }
-}
-
-/// How many units run at once on this machine.
-pub(crate) fn slots_of(file: &StudyFile, devices: &Devices) -> u32 {
-    file.run.slots.unwrap_or_else(|| devices.slots()).max(1)
-}
-
-/// What the trainers of a study work with on this machine alone.
-pub(crate) fn workbench(
-    creation: &Creation,
-    file: &StudyFile,
-    facts: &Facts,
-    blobs: Arc<BlobStore>,
-    registry: &Registry,
-) -> Result<Workbench, Error> {
-    if let Some(program) = program_of(file, registry)
-        && std::env::var_os(UPLOADS).is_some()
-    {
-        // It would have the rights of this process.
-        let why = "a node runs no programs for others; `wallaby fetch` brings the study to you";
-        return Err(Error::Unfit(format!("model.{program}: {why}")));
-    }
-    let (devices, source) = (Devices::open(file.run.device)?, source_of(file, &blobs));
-    let slots = slots_of(file, &devices);
-    let bench = workbench_on(devices, Memory::granted(1), creation, facts, blobs, source, registry);
-    // Programs get as many threads as in the run.
-    bench.map(|bench| Workbench { hosting: Hosting { slots, ..bench.hosting }, ..bench })
-}
-
-/// What the trainers of a study work with on these devices; `source` gives data again.
-pub(crate) fn workbench_on(
-    devices: Devices,
-    memory: Arc<Memory>,
-    creation: &Creation,
-    facts: &Facts,
-    blobs: Arc<BlobStore>,
-    source: Box<Source>,
-    registry: &Registry,
-) -> Result<Workbench, Error> {
-    let spec = &creation.spec;
-    for model in &spec.models.0 {
-        registry.of(model).map_err(|error| Error::Usage(error.to_string()))?;
-    }
-    let faults: Faults = match std::env::var(FAULTS) {
-        Ok(text) => text.parse().map_err(|error| Error::Usage(format!("{FAULTS}: {error}")))?,
-        Err(_) => Faults::default(),
-    };
-    Ok(Workbench {
-        families: registry.clone(),
-        problem: facts.problem.clone(),
-        devices,
-        blobs,
-        manifest: creation.manifest.clone(),
-        seed: spec.seed,
-        source,
-        faults,
-        memory,
-        hosting: hosting(spec, &facts.code),
-    })
-}
-
-/// What programs of the user are told.
-fn hosting(spec: &Spec, code: &Code) -> Hosting {
-    let limited = spec.limits.iter().flat_map(Constraint::names);
-    let mut metrics: Vec<String> = spec.objectives().map(|it| it.metric.clone()).collect();
-    for name in limited {
-        if !metrics.iter().any(|metric| metric == name) {
-            metrics.push(name.to_owned());
-        }
-    }
-    Hosting { metrics, code: code.to_hosting(), ..Hosting::default() }
 }
 
 /// Understands and cuts the data of a study, of which a moment is enough.
@@ -422,11 +374,11 @@ pub(crate) fn restore_data(
     manifest: &Manifest,
     blobs: &Arc<BlobStore>,
 ) -> Result<(), Error> {
-    if manifest.blobs().all(|blob| blobs.contains(&blob.digest)) {
+    if manifest.data().all(|blob| blobs.contains(&blob.digest)) {
         return Ok(());
     }
     match prepare_quietly(file.clone()) {
-        Ok(prepared) if prepared.creation.manifest.blobs().eq(manifest.blobs()) => {
+        Ok(prepared) if prepared.creation.manifest.data().eq(manifest.data()) => {
             prepared.store(blobs)
         }
         _ => Ok(()),

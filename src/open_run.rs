@@ -2,11 +2,10 @@
 //! it. Which folder that is, whose it is, and what an earlier process left there.
 
 use crate::changes::{choices, with_its_budget};
+use crate::code;
 use crate::error::Error;
-use crate::launch::{
-    Prepared, THIS_NODE, read_study, restore_data, slots_of, source_of, understand, workbench_on,
-};
-use crate::recorded::{Facts, Recorded, facts, migrate, replay, study_file};
+use crate::launch::{Prepared, Site, THIS_NODE, read_study, restore_data, source_of, understand};
+use crate::recorded::{Facts, Recorded, facts, facts_of, migrate, replay, study_file};
 use crate::run_folder::resume_command;
 use crate::run_folder::{About, FolderError, Lock, RunFolder};
 use crate::same_study::adopt;
@@ -17,13 +16,12 @@ use wallaby_actors::MakeBench;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::history::entries_of;
 use wallaby_actors::journal::{Journal, Recovery};
-use wallaby_actors::memory::{Memory, granted};
 use wallaby_actors::workbench::Workbench;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::Seq;
 use wallaby_core::record::{Creation, Entry};
 use wallaby_core::study::Study;
-use wallaby_train::{Devices, Registry};
+use wallaby_train::Registry;
 
 /// Where a run keeps what the programs of its trials print.
 pub(crate) const LOGS: &str = "logs";
@@ -94,6 +92,9 @@ fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result
         if adopt(prepared, &entries, Some(&study)) {
             break;
         }
+        if age == 0 && (run.is_some() || waits_for_its_user(&folder)) {
+            refuse_changed_code(prepared, &study, &folder, run.is_some())?;
+        }
         if age == 0 && study.began_in_format_1() {
             let (path, resume) = (folder.path().display(), resume_command(folder.path()));
             let other = if run.is_some() { "another `--run`" } else { "`--new`" };
@@ -105,6 +106,38 @@ fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result
         }
     }
     Ok(())
+}
+
+fn refuse_changed_code(
+    prepared: &Prepared,
+    study: &Study,
+    folder: &RunFolder,
+    is_named: bool,
+) -> Result<(), Error> {
+    let (stored, new) = (&study.creation, &prepared.creation);
+    let Some(project) =
+        code::folder_of(&new.spec.models).filter(|_| stored.spec.name == new.spec.name)
+    else {
+        return Ok(());
+    };
+    let (facts, path) = (facts_of(stored)?, folder.path().display());
+    let (changed, resume) = (code::changed(&facts, project), resume_command(folder.path()));
+    let what = match stored.manifest.code {
+        Some(snapshot) if Some(snapshot) != new.manifest.code => {
+            format!("\n`{resume}` resumes it from its snapshot")
+        }
+        _ if changed.is_empty() => return Ok(()),
+        _ => format!(
+            ": {}\nto resume it, restore that from {path}/{}",
+            code::listed(changed),
+            code::ORIGINALS
+        ),
+    };
+    let other = if is_named { "another `--run`" } else { "`--new`" };
+    let choices = format!(
+        "the code has changed since {path} started{what}\n{other} starts a run with the new code"
+    );
+    Err(FolderError::Changed { choices }.into())
 }
 
 /// Refuses the folder of another study, and any study's if a `new` one is to begin.
@@ -166,9 +199,7 @@ pub(crate) struct OpenRun {
     pub(crate) recorded: usize,
     pub(crate) facts: Facts,
     pub(crate) file: StudyFile,
-    pub(crate) devices: Devices,
-    /// What the run may take.
-    pub(crate) memory: Arc<Memory>,
+    pub(crate) site: Site,
     pub(crate) registry: Registry,
     /// Whether there are blobs of a journal that is gone: the study starts from its beginning.
     pub(crate) journal_lost: bool,
@@ -182,9 +213,11 @@ impl OpenRun {
         folder: RunFolder,
         lock: Lock,
         prepared: Option<Prepared>,
+        slots: Option<u32>,
         registry: &Registry,
     ) -> Result<Self, Error> {
         let begun = folder.about()?;
+        let is_restated = prepared.is_some();
         migrate(&folder, &lock)?;
         if let (None, Some(prepared)) = (&begun, &prepared) {
             folder.write("study.json", prepared.creation.document.as_bytes())?;
@@ -204,14 +237,20 @@ impl OpenRun {
             replay(&folder, &entries)?
         };
         remove_leftovers(&study, &blobs)?;
-        let (file, facts) = (study_file(&study, registry)?, facts(&folder, &study)?);
+        let (mut file, facts) = (study_file(&study, registry)?, facts(&folder, &study)?);
+        file.run.slots = slots.or(file.run.slots.filter(|_| !is_restated));
+        if let Some(project) = code::folder_of(&file.models).filter(|_| entries.is_empty()) {
+            let originals = folder.join(code::ORIGINALS);
+            facts
+                .sources
+                .save(project, &originals)
+                .map_err(|source| Error::file(&originals, source))?;
+        }
         if !entries.is_empty() {
             restore_data(&file, &study.creation.manifest, &blobs)?;
         }
-        let devices = Devices::open(file.run.device)?;
         let run = Self {
-            memory: memory_of(&file, &devices),
-            devices,
+            site: Site::local(&file)?,
             recorded: entries.len(),
             registry: registry.clone(),
             folder,
@@ -236,42 +275,39 @@ impl OpenRun {
 
     /// What the units of the study work with here.
     pub(crate) fn workbench(&self) -> Result<Workbench, Error> {
-        let here = (&self.devices, &self.memory);
-        bench(here, &self.folder, &self.file, &self.registry, &self.study.creation, &self.blobs)
+        bench(
+            &self.site,
+            &self.folder,
+            &self.file,
+            &self.registry,
+            &self.study.creation,
+            &self.blobs,
+        )
     }
 
     /// Makes the same for the node.
     pub(crate) fn make_bench(&self) -> Arc<MakeBench> {
-        let (devices, memory) = (self.devices.clone(), Arc::clone(&self.memory));
+        let site = self.site.clone();
         let (folder, file, registry) =
             (self.folder.clone(), self.file.clone(), self.registry.clone());
         Arc::new(move |creation, blobs, _| {
-            let bench = bench((&devices, &memory), &folder, &file, &registry, creation, &blobs);
+            let bench = bench(&site, &folder, &file, &registry, creation, &blobs);
             bench.map_err(|error| error.to_string())
         })
     }
 }
 
-/// What a run may take of this machine's memory.
-fn memory_of(file: &StudyFile, devices: &Devices) -> Arc<Memory> {
-    Memory::new(file.run.memory.unwrap_or_else(granted), slots_of(file, devices))
-}
-
 fn bench(
-    (devices, memory): (&Devices, &Arc<Memory>),
+    site: &Site,
     folder: &RunFolder,
     file: &StudyFile,
     registry: &Registry,
     creation: &Creation,
     blobs: &Arc<BlobStore>,
 ) -> Result<Workbench, Error> {
-    let facts = crate::recorded::facts_of(creation)?;
-    let slots = slots_of(file, devices);
-    let (devices, memory) = (devices.clone(), Arc::clone(memory));
-    let source = source_of(file, blobs);
+    let facts = facts_of(creation)?;
     let mut bench =
-        workbench_on(devices, memory, creation, &facts, Arc::clone(blobs), source, registry)?;
-    bench.hosting.slots = slots;
+        site.workbench(creation, &facts, Arc::clone(blobs), source_of(file, blobs), registry)?;
     bench.hosting.log = Some(folder.join(LOGS));
     Ok(bench)
 }
@@ -290,7 +326,7 @@ fn prepare_again(
 ) -> Result<Prepared, Error> {
     let study = folder.join("study.json");
     let understood = understand(read_study(&study, &[], registry)?, Arc::new(|_| ()))?;
-    let prepared = understood.with_known()?.prepare(&std::env::temp_dir())?;
+    let prepared = understood.with_known()?.for_local_run()?.prepare(&std::env::temp_dir())?;
     match about {
         Some(about) if about.fingerprint != prepared.creation.fingerprint.to_string() => {
             let data = prepared.file.data.spec.source.path.clone().into();

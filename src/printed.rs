@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
+use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_actors::cluster::api_types::RunningInfo;
 use wallaby_core::cluster::label::Label;
 use wallaby_core::cluster::user::Rights;
@@ -78,6 +79,14 @@ pub(crate) struct Study {
     pub(crate) epochs: u32,
     /// How many trials have ended in each way.
     pub(crate) trials_by_end: BTreeMap<&'static str, u64>,
+    /// The size of the grid, if it is a grid search.
+    pub(crate) grid_points: Option<u64>,
+    /// The failed trials by error, most frequent first.
+    pub(crate) failures: Vec<FailureGroup>,
+    /// Warnings about the output of its program.
+    pub(crate) warnings: Vec<String>,
+    /// Recorded epochs that were trained again after a restart or a rollback.
+    pub(crate) repeated_epochs: u64,
     pub(crate) best: Option<BestTrial>,
     /// How much each parameter matters, from 0 to 1; null while there are too few results.
     pub(crate) importance: Option<BTreeMap<String, f64>>,
@@ -159,6 +168,8 @@ pub(crate) struct TrialHash {
 /// What is understood of a study file. Of data that is not read there is only `source`.
 #[derive(Default, Serialize, JsonSchema)]
 pub(crate) struct Checked {
+    /// The source files that the study would be tied to.
+    pub(crate) code: Vec<String>,
     /// Where the data comes from, in words.
     pub(crate) source: String,
     pub(crate) columns: Vec<Column>,

@@ -6,12 +6,14 @@ mod metrics_file;
 mod news;
 mod pace;
 mod plain;
+mod problems;
 mod warnings;
 
 pub(crate) use events::{Events, end_word, event_now, pause_words};
 pub(crate) use live::{Live, Stage, Surroundings};
 pub(crate) use metrics_file::{MetricsFile, metrics_csv};
 pub(crate) use plain::{Plain, duration, number};
+pub(crate) use problems::{failure_lines, problem_lines};
 pub(crate) use warnings::Warnings;
 
 use wallaby_core::ids::{Moment, SlotId};

@@ -2,7 +2,7 @@
 
 use crate::cli::report;
 use crate::cluster::{Distant, RemoteStudy};
-use crate::code::Code;
+use crate::code::InlineCode;
 use crate::error::Error;
 use crate::open_run::THE_STUDY;
 use crate::printed::BestTrial;
@@ -21,6 +21,7 @@ use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, Entry};
 use wallaby_core::study::{Contradiction, Study};
 use wallaby_data::{Problem, Transform};
+use wallaby_programs::project::sources::Sources;
 use wallaby_train::Registry;
 use wallaby_train::program::FOLDER;
 
@@ -31,12 +32,29 @@ pub(crate) struct Facts {
     pub(crate) problem: Problem,
     /// What becomes of a row of a file on its way to a model.
     pub(crate) transform: Transform,
-    /// The code that the study has brought along, if it is one of a cluster.
-    #[serde(default, skip_serializing_if = "Code::is_empty")]
-    pub(crate) code: Code,
+    /// Written only by format 2.
+    #[serde(default, skip_serializing_if = "InlineCode::is_empty")]
+    pub(crate) code: InlineCode,
+    /// The files that a program which runs in place depends on.
+    #[serde(default, skip_serializing_if = "Sources::is_empty")]
+    pub(crate) sources: Sources,
+    /// See [`crate::code::owner`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<String>,
 }
 
 impl Facts {
+    /// Without code.
+    pub(crate) fn new(problem: Problem, transform: Transform) -> Self {
+        Self {
+            problem,
+            transform,
+            code: InlineCode::default(),
+            sources: Sources::default(),
+            owner: None,
+        }
+    }
+
     /// The names of the metrics that its models are validated by; those of a program are the ones that the
     /// study asks for, and what else it has reported.
     pub(crate) fn metrics<'a>(&self, study: &'a Study) -> Vec<&'a str> {
@@ -232,7 +250,7 @@ impl Recorded {
     /// No answer. That it is on no node is none: it can be made again.
     pub(crate) fn bring_best(&self) -> Result<(), Error> {
         let best = self.study.best().map(|(_, best)| best.state);
-        self.bring(best.into_iter())
+        self.bring(best.into_iter().chain(self.study.creation.manifest.code.map(|it| it.digest)))
     }
 
     /// Brings the data here, if it is elsewhere.

@@ -16,8 +16,13 @@ fn creation() -> Creation {
     let domain = Domain::Choice(vec![HOSTILE.into(), "adam".into()]);
     let spec = Spec::new(HOSTILE, Space::from([("optimizer", domain)]), 2, 1);
     let blob = Blob { digest: Digest::of(b"rows"), rows: 10, bytes: 100 };
-    let manifest =
-        Manifest { partitions: vec![blob], validation: blob, test: None, problem: String::new() };
+    let manifest = Manifest {
+        partitions: vec![blob],
+        validation: blob,
+        test: None,
+        problem: String::new(),
+        code: None,
+    };
     let document = r#"{"search": {"sampler": "random", "policy": {"name": "asha", "eta": 3}}}"#;
     Creation {
         spec,
@@ -43,6 +48,7 @@ fn commit(trial: u32, step: Step, started: u64, index: u32, loss: f64) -> Record
             bytes: 5,
             metrics: [("loss".to_owned(), loss), ("rows".to_owned(), 10.0)].into(),
             millis: 5,
+            program: None,
         },
     })
 }
@@ -125,7 +131,13 @@ fn data() -> Facts {
         time: None,
         group: None,
     };
-    Facts { problem: Problem::new(vec!["a".to_owned()], task), transform, code: Default::default() }
+    Facts {
+        problem: Problem::new(vec!["a".to_owned()], task),
+        transform,
+        code: Default::default(),
+        owner: None,
+        sources: Default::default(),
+    }
 }
 
 #[test]

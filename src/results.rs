@@ -10,11 +10,15 @@ use crate::recorded::Facts;
 use crate::report;
 use crate::run_folder::RunFolder;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use wallaby_actors::blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_core::models::family_of;
 use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
+use wallaby_programs::checkpoint::Checkpoint;
+use wallaby_programs::project::archive;
 use wallaby_train::program::{FOLDER, is_about_program};
 use wallaby_train::{described, exported, kept_files};
 
@@ -26,6 +30,9 @@ const CONFIG: &str = "best/config.json";
 pub(crate) const BEST: &str = "best";
 /// What the program of the best trial has kept.
 pub(crate) const FILES: &str = "best/files";
+/// The files that it ended with.
+pub(crate) const FINAL: &str = "best/final";
+
 /// The code that a study of a cluster has brought along.
 pub(crate) const CODE: &str = "best/code";
 
@@ -53,6 +60,7 @@ pub(crate) fn write_best(
     study: &Study,
     facts: &Facts,
     state: &[u8],
+    blobs: &BlobStore,
 ) -> Result<(), Error> {
     let model = exported(state)
         .map_err(|error| Error::Unexpected(format!("the state of the best model: {error}")))?;
@@ -62,18 +70,39 @@ pub(crate) fn write_best(
         // The best model was of another family before.
         let _ = std::fs::remove_file(folder.join(other));
     }
-    let _ = std::fs::remove_dir_all(folder.join(FILES));
-    for (path, bytes) in kept_files(state) {
-        folder.write(&format!("{FILES}/{path}"), &bytes)?;
+    let last = final_state(study).map(|state| blobs.get(&state));
+    let last = last.and_then(|state| {
+        state.map_err(|it| crate::cli::report(&format!("{FINAL} is not written: {it}"))).ok()
+    });
+    let last = last.and_then(|state| Checkpoint::decode(&state).ok()).unwrap_or_default();
+    for (place, files) in [(FILES, kept_files(state)), (FINAL, last.files)] {
+        let _ = std::fs::remove_dir_all(folder.join(place));
+        files
+            .iter()
+            .try_for_each(|(path, bytes)| folder.write(&format!("{place}/{path}"), bytes))?;
     }
-    for (path, text) in facts.code.files() {
-        folder.write(&format!("{CODE}/{path}"), text.as_bytes())?;
-    }
+    let (code, snapshot) = (folder.join(CODE), study.creation.manifest.code);
+    let unpacked = match snapshot.and_then(|blob| blobs.get(&blob.digest).ok()) {
+        Some(bytes) => archive::unpack(&bytes, &code),
+        None => facts.code.unpack(&code),
+    };
+    unpacked.map_err(|source| Error::file(&code, source))?;
     let weights = Digest::of(&model.bytes);
     if let Some(description) = for_use_elsewhere(folder, study, weights, facts) {
         folder.write(CONFIG, json::text(description).as_bytes())?;
     }
     Ok(())
+}
+
+/// The last checkpoint of the best trial, if that is a command or function.
+pub(crate) fn final_state(study: &Study) -> Option<Digest> {
+    study.trial(study.best()?.0)?.last_state.filter(|_| study.creation.spec.keeps_slots())
+}
+
+/// The blobs besides the best checkpoint that cannot be rebuilt: top trials' files, and the code.
+pub(crate) fn irreplaceable(study: &Study) -> impl Iterator<Item = Digest> {
+    let code = study.creation.manifest.code.map(|blob| blob.digest);
+    study.top_states().chain(final_state(study)).chain(code).collect::<BTreeSet<_>>().into_iter()
 }
 
 /// The best trial for scripts.
@@ -119,7 +148,11 @@ fn for_use_elsewhere(
     best["transform"] = json!(facts.transform);
     if let (Some(class), Some(folder)) = (config.get("class"), config.get(FOLDER)) {
         // Beside this file, if it came from elsewhere.
-        let folder = if facts.code.is_empty() { json::value(folder) } else { json!("code") };
+        let folder = if facts.code.is_empty() && study.creation.manifest.code.is_none() {
+            json::value(folder)
+        } else {
+            json!("code")
+        };
         let data = described(&facts.problem);
         best["python"] = json!({"class": json::value(class), "folder": folder, "data": data});
     }

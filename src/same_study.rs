@@ -5,6 +5,7 @@
 
 use crate::changes::{Change, changes, with_its_budget};
 use crate::cli::report;
+use crate::code;
 use crate::launch::{Prepared, prepare_quietly};
 use crate::recorded::facts_of;
 use serde_json::Value as Json;
@@ -28,9 +29,8 @@ pub(crate) fn adopt(prepared: &mut Prepared, entries: &[Entry], current: Option<
     let kept = documents
         .map(|then| changes(then, &new.document))
         .find(|all| all.iter().all(|change| is_changed_default(change, stored, new)));
-    let code = |creation| facts_of(creation).ok().map(|facts| facts.code);
     let same_inputs =
-        stored.spec.search.known == new.spec.search.known && code(stored) == code(new);
+        stored.spec.search.known == new.spec.search.known && has_same_code(stored, new);
     let Some(kept) = kept.filter(|_| same_inputs && match_data(prepared, stored)) else {
         return false;
     };
@@ -44,13 +44,20 @@ pub(crate) fn adopt(prepared: &mut Prepared, entries: &[Entry], current: Option<
     true
 }
 
+/// Files that have appeared since, such as the program's own output, make no difference in place.
+fn has_same_code(stored: &Creation, new: &Creation) -> bool {
+    let Some(folder) = code::folder_of(&new.spec.models) else { return true };
+    let is_unchanged = facts_of(stored).is_ok_and(|facts| code::changed(&facts, folder).is_empty());
+    is_unchanged && stored.manifest.code.is_none_or(|it| Some(it) == new.manifest.code)
+}
+
 /// Whether the data gives the stored partitions, if need be with the defaults that it had then.
 fn match_data(prepared: &mut Prepared, stored: &Creation) -> bool {
     // The same partitions can come from data in other units, or with other labels.
     let matches = |it: &Prepared| {
         let fitted =
             |creation| facts_of(creation).ok().map(|facts| (facts.problem, facts.transform));
-        it.creation.manifest.blobs().eq(stored.manifest.blobs())
+        it.creation.manifest.data().eq(stored.manifest.data())
             && fitted(&it.creation) == fitted(stored)
     };
     if matches(prepared) {

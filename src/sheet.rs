@@ -126,7 +126,7 @@ fn kind_of(value: &Value) -> Kind {
         Value::Bool(_) => Kind::Flag,
         Value::Int(_) => Kind::Whole,
         Value::Float(_) => Kind::Number,
-        Value::Text(_) | Value::List(_) => Kind::Text,
+        Value::Text(_) | Value::List(_) | Value::Null => Kind::Text,
     }
 }
 

@@ -22,6 +22,15 @@ impl Signals {
         Ok(Self { interrupt: signal(interrupt)?, terminate: signal(terminate)? })
     }
 
+    /// The same; the handler itself also tells `machine` of SIGTERM, before a program's exit is seen.
+    pub(crate) fn listen_for(machine: Option<&wallaby_programs::Machine>) -> io::Result<Self> {
+        let signals = Self::listen()?;
+        if let Some(machine) = machine {
+            signal_hook::flag::register(signal_hook::consts::SIGTERM, machine.termination_flag())?;
+        }
+        Ok(signals)
+    }
+
     /// Waits for the next.
     pub(crate) async fn next(&mut self) {
         tokio::select! {

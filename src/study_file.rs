@@ -22,6 +22,7 @@ pub(crate) mod node;
 mod objective_section;
 mod overrides;
 pub(crate) mod policy_section;
+mod program_sections;
 pub(crate) mod report;
 pub(crate) mod run_section;
 mod search_section;
@@ -42,13 +43,15 @@ pub use section::{SECTIONS, Sections};
 pub(crate) use summary::search_words;
 
 use node::{Content, Origin, Table};
+use program_sections::ProgramSections;
 use report::Report;
 use section::Section;
 use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_core::models::Models;
+use wallaby_core::program::KEEP;
 use wallaby_core::seed::Seed;
-use wallaby_core::spec::{Budget, Search, Spec};
+use wallaby_core::spec::{Budget, Ranking, Search, Spec};
 use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
 
@@ -73,6 +76,8 @@ pub struct StudyFile {
     pub budget: Budget,
     /// How this machine runs the study.
     pub run: RunSection,
+    /// `None` for built-in models.
+    pub(crate) program: Option<ProgramSections>,
     /// The dotted keys that the file or an override sets.
     pub(crate) stated: BTreeSet<String>,
     /// The name of the file, for mistakes found after the data has been read.
@@ -130,6 +135,9 @@ impl StudyFile {
         let mut report = Report::new(&self.file, SECTIONS);
         let mut objectives = self.objective.settle(problem, &mut report);
         let objective = objectives.remove(0);
+        let program = self.program.as_ref();
+        let returns = program.is_some_and(|program| program.kind == "function");
+        let ranking = self.objective.epoch.unwrap_or(returns.then_some(Ranking::Returned));
         report.finish(Spec {
             name: self.name.clone(),
             seed: self.seed,
@@ -140,6 +148,10 @@ impl StudyFile {
             limits: self.objective.limits.clone(),
             budget: self.budget,
             order: self.run.order,
+            ranking,
+            // A leader that can fall back needs the checkpoint of the runner-up.
+            keep: self.objective.keep.or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
+            program: program.map(|program| program.spec.clone()),
         })
     }
 }
@@ -199,6 +211,7 @@ fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -
         known,
         budget,
         run: run_section::check(root, report),
+        program: program_sections::check(root, model.program(), report),
         stated: stated(root),
         file: file.to_owned(),
         places: data_section::places(root),

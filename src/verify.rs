@@ -11,13 +11,13 @@ use crate::run_folder::Lock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wallaby_actors::blobs::BlobStore;
-use wallaby_actors::workbench::Workbench;
+use wallaby_actors::workbench::{Computed, Workbench};
 use wallaby_core::engine::check_decisions;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::record::{Commit, Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
-use wallaby_core::unit::{Failure, Unit};
+use wallaby_core::unit::{Failure, Step, Unit};
 use wallaby_train::{Progress, Registry, canary};
 
 /// What came of doing a trial again.
@@ -172,14 +172,20 @@ impl Verifier {
         let unit = commit.unit;
         let trial = study.trial(unit.trial).ok_or_else(|| unknown(unit.trial))?;
         let input = input_of(trial, commit, states)?;
-        let (next, metrics) =
-            match self.workbench.compute(&unit, &trial.config, input, &Progress::default()) {
-                Ok(computed) => computed,
-                Err(failure) if is_verdict(&failure) => {
-                    return Ok(Some(format!("{unit}: {failure}")));
-                }
-                Err(failure) => return Err(Error::NotRedone { unit, failure }),
-            };
+        let epochs = Some(study.creation.spec.budget.epochs);
+        let Computed { next, metrics, program } = match self.workbench.compute_within(
+            epochs,
+            &unit,
+            &trial.config,
+            input,
+            &Progress::default(),
+        ) {
+            Ok(computed) => computed,
+            Err(failure) if is_verdict(&failure) => {
+                return Ok(Some(format!("{unit}: {failure}")));
+            }
+            Err(failure) => return Err(Error::NotRedone { unit, failure }),
+        };
         // A validation leaves the state as it is.
         let found = next.as_deref().map(Digest::of).or(input.map(|(digest, _)| digest));
         let expected = commit.output.state;
@@ -188,6 +194,13 @@ impl Verifier {
         }
         if let Some(next) = next {
             states.insert(expected, next);
+        }
+        if let (Step::Train(_), Some(found)) = (unit.step, program) {
+            // A program's metrics are part of its state; its return value is not.
+            let journaled = commit.output.program.as_ref().filter(|it| it.exit != found.exit);
+            return Ok(
+                journaled.map(|it| format!("{unit}: {:?}, journaled {:?}", found.exit, it.exit))
+            );
         }
         let same = |(name, value): (&String, &f64)| {
             metrics.get(name).is_some_and(|found| found.to_bits() == value.to_bits())

@@ -33,6 +33,9 @@ pub(crate) mod keys {
     pub(crate) const NUMERICS: &str = "numerics";
     pub(crate) const MEMORY: &str = "memory";
     pub(crate) const PROGRAMS: &str = "programs";
+    /// The GPUs and CPU cores that they can use.
+    pub(crate) const GPUS: &str = "gpus";
+    pub(crate) const CPUS: &str = "cpus";
     pub(crate) const WEB: &str = "web";
     pub(crate) const FOUNDED: &str = view::FOUNDED_KEY;
     /// What stands under [`FOUNDED`] once the cluster exists.

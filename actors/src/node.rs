@@ -25,6 +25,7 @@ use wallaby_core::cluster::{Life, PRIORITY, StudyId};
 use wallaby_core::engine::{Event, Try};
 use wallaby_core::ids::{Digest, Moment};
 use wallaby_core::record::Creation;
+use wallaby_core::resources::Capacity;
 use wallaby_core::study::Phase;
 use wallaby_links::gossip::{Change, Member};
 
@@ -48,6 +49,8 @@ pub struct NodeArgs {
     pub running: PathBuf,
     /// Makes what the units of a study work with.
     pub make_bench: Arc<MakeBench>,
+    /// What it offers to users' programs; `None` if it runs none.
+    pub capacity: Option<Capacity>,
 }
 
 /// Why a node cannot go on.
@@ -122,6 +125,7 @@ impl Node {
             life: life.clone(),
             slots: args.slots,
             numerics: args.numerics,
+            capacity: args.capacity,
             blobs_a_letter: usize::MAX,
         };
         let notes = UnitNotes::open(&args.running).map_err(died)?;

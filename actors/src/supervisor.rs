@@ -10,7 +10,7 @@ use crate::exchange::{Exchange, FetchError, Fetched};
 use crate::lead::Lead;
 use crate::mail::Mail;
 use crate::scheduler::{Scheduler, SchedulerArgs};
-use crate::trainer::{Job, Trainer, TrainerArgs};
+use crate::trainer::{Job, Trainer, TrainerArgs, TrainerMsg};
 use crate::unit_notes::UnitNotes;
 use crate::workbench::Workbench;
 use crate::workbenches::Workbenches;
@@ -110,7 +110,7 @@ pub(crate) struct SupervisorState {
     args: SupervisorArgs,
     node: Node,
     clock: Clock,
-    trainers: BTreeMap<SlotId, ActorRef<Job>>,
+    trainers: BTreeMap<SlotId, ActorRef<TrainerMsg>>,
     /// What the slots run tells how far it is.
     progress: BTreeMap<SlotId, Arc<Progress>>,
     /// What units that wait for their slot will work with.
@@ -281,6 +281,9 @@ impl SupervisorState {
                 NodeCommand::Stop(slot) => {
                     self.progress.get(&slot).inspect(|progress| progress.stop());
                 }
+                NodeCommand::Vacate(slot) => {
+                    self.trainers.get(&slot).map(|trainer| trainer.cast(TrainerMsg::Vacate));
+                }
                 NodeCommand::Abandon(slot) => self.abandon(myself, slot).await?,
                 NodeCommand::Copy { blob, sources, durable, .. } => {
                     self.copy(myself.clone(), blob, &sources, durable);
@@ -347,7 +350,7 @@ impl SupervisorState {
         self.progress.insert(slot, Arc::clone(&progress));
         if let Some(trainer) = self.trainers.get(&slot) {
             // One that has just died is replaced, and its unit given back.
-            let _ = trainer.cast(Job { study, start, bench, progress });
+            let _ = trainer.cast(TrainerMsg::Run(Job { study, start, bench, progress }));
         }
         Ok(())
     }

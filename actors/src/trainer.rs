@@ -32,7 +32,14 @@ pub(crate) struct Job {
     pub(crate) progress: Arc<Progress>,
 }
 
-impl ractor::Message for Job {}
+/// What a trainer's thread does, in order.
+pub(crate) enum TrainerMsg {
+    Run(Job),
+    /// End the process that the last unit has left in the slot.
+    Vacate,
+}
+
+impl ractor::Message for TrainerMsg {}
 
 /// What a trainer is made from.
 pub(crate) struct TrainerArgs {
@@ -49,13 +56,13 @@ pub(crate) struct TrainerArgs {
 pub(crate) struct Trainer;
 
 impl Actor for Trainer {
-    type Msg = Job;
-    type State = mpsc::Sender<Job>;
+    type Msg = TrainerMsg;
+    type State = mpsc::Sender<TrainerMsg>;
     type Arguments = TrainerArgs;
 
     async fn pre_start(
         &self,
-        _: ActorRef<Job>,
+        _: ActorRef<TrainerMsg>,
         args: TrainerArgs,
     ) -> Result<Self::State, ActorProcessingErr> {
         let (work, jobs) = mpsc::channel();
@@ -66,8 +73,8 @@ impl Actor for Trainer {
 
     async fn handle(
         &self,
-        _: ActorRef<Job>,
-        job: Job,
+        _: ActorRef<TrainerMsg>,
+        job: TrainerMsg,
         work: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         Ok(work.send(job)?)
@@ -75,13 +82,23 @@ impl Actor for Trainer {
 }
 
 /// The thread of a trainer: one unit after the other until the trainer is gone.
-fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<Job>) {
-    for Job { study, start, bench, progress } in jobs {
+fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<TrainerMsg>) {
+    // Keeps the unpacked project of a waiting process alive.
+    let mut resident: Option<Arc<Workbench>> = None;
+    for message in jobs {
+        let TrainerMsg::Run(Job { study, start, bench, progress }) = message else {
+            resident.take().inspect(|bench| bench.hosting.machine().vacate(args.slot));
+            continue;
+        };
+        resident = bench.hosting.project.is_some().then(|| Arc::clone(&bench));
         args.notes.add(study, &start.attempt);
         let began = Instant::now();
         let run = AssertUnwindSafe(|| bench.execute(&start, &progress));
         let outcome =
             catch_unwind(run).unwrap_or_else(|panic| Err(Failure::Panicked(words(&*panic))));
+        if let (Err(_), Some(bench)) = (&outcome, &resident) {
+            bench.hosting.machine().vacate(args.slot);
+        }
         args.notes.remove(&start.attempt);
         UNIT_MILLIS.add(began.elapsed().as_millis() as u64);
         if outcome.is_ok() { &UNITS_FINISHED } else { &UNITS_FAILED }.add(1);

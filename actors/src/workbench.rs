@@ -10,11 +10,13 @@ use std::sync::Arc;
 use std::time::Instant;
 use wallaby_core::engine::Start;
 use wallaby_core::ids::Digest;
+use wallaby_core::program::ProgramOutput;
 use wallaby_core::record::{Blob, Manifest};
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::{Failure, Metrics, Output, Step, Unit};
 use wallaby_core::value::Config;
 use wallaby_data::{OpenError, PartitionRows, Problem, open_partition};
+use wallaby_programs::Error as ProgramError;
 use wallaby_train::{Devices, Hosting, Progress, Registry, UnitError};
 
 /// Brings a partition to the store again, from where the data came from; an error says why not.
@@ -44,6 +46,16 @@ pub struct Workbench {
     pub hosting: Hosting,
 }
 
+/// What a unit gives.
+pub struct Computed {
+    /// The next state; `None` for a validation.
+    pub next: Option<Vec<u8>>,
+    /// In the units of the data file.
+    pub metrics: Metrics,
+    /// Set by commands and functions.
+    pub program: Option<ProgramOutput>,
+}
+
 impl Workbench {
     /// Runs a unit as ordered: restores its state from the store, and stores the next one. Tells
     /// `progress` of every batch, and ends after one if that says so.
@@ -54,18 +66,33 @@ impl Workbench {
         let began = Instant::now();
         let unit = start.attempt.unit;
         self.faults.strike(&unit);
+        let hosting = self.hosting_of(&unit, start.attempt.slot.index, start.epochs);
+        if let Some(machine) = hosting.machine.as_ref().filter(|it| !it.has_resident(&hosting)) {
+            machine.vacate(hosting.slot);
+        }
         // Before anything of it is in memory.
         let _room = self.room(&unit, &start.config, progress)?;
         let state = start.attempt.input.map(|digest| self.load_state(digest)).transpose()?;
         let input = start.attempt.input.zip(state.as_deref());
-        let slot = start.attempt.slot.index;
-        let (next, metrics) = self.compute_in_room(&unit, &start.config, input, slot, progress)?;
+        let Computed { next, metrics, program } =
+            self.compute_in_room(&unit, &start.config, input, hosting, progress)?;
         let (state, bytes) = match (next, input) {
             (Some(next), _) => self.store_state(next, start.closes_epoch)?,
             (None, Some((digest, bytes))) => (digest, bytes.len() as u64),
             (None, None) => return Err(untrained()),
         };
-        Ok(Output { state, bytes, metrics, millis: began.elapsed().as_millis() as u64 })
+        Ok(Output {
+            state,
+            bytes,
+            metrics,
+            millis: began.elapsed().as_millis() as u64,
+            program: program.map(Box::new),
+        })
+    }
+
+    fn hosting_of(&self, unit: &Unit, slot: u32, epochs: Option<u32>) -> Hosting {
+        let log = self.hosting.log.as_ref().map(|folder| logs::file_of(folder, unit.trial));
+        Hosting { log, trial: unit.trial.0, slot, epochs, ..self.hosting.clone() }
     }
 
     /// Computes a unit from the state it starts from (digest and bytes): the next state, `None`
@@ -80,8 +107,23 @@ impl Workbench {
         input: Option<(Digest, &[u8])>,
         progress: &Progress,
     ) -> Result<(Option<Vec<u8>>, Metrics), Failure> {
+        self.compute_within(None, unit, config, input, progress).map(|it| (it.next, it.metrics))
+    }
+
+    /// The same, for a trial with a budget of `epochs`.
+    ///
+    /// # Errors
+    /// As [`Workbench::execute`].
+    pub fn compute_within(
+        &self,
+        epochs: Option<u32>,
+        unit: &Unit,
+        config: &Config,
+        input: Option<(Digest, &[u8])>,
+        progress: &Progress,
+    ) -> Result<Computed, Failure> {
         let _room = self.room(unit, config, progress)?;
-        self.compute_in_room(unit, config, input, 0, progress)
+        self.compute_in_room(unit, config, input, self.hosting_of(unit, 0, epochs), progress)
     }
 
     /// Waits until there is memory for the model of a unit; while the result lives, it is the unit's.
@@ -114,19 +156,15 @@ impl Workbench {
         unit: &Unit,
         config: &Config,
         input: Option<(Digest, &[u8])>,
-        slot: u32,
+        mut hosting: Hosting,
         progress: &Progress,
-    ) -> Result<(Option<Vec<u8>>, Metrics), Failure> {
+    ) -> Result<Computed, Failure> {
         let blob = self.blob_of(unit.step)?;
         let partition = self.rows(blob)?;
         let failed = |error| failure(error, input.map(|(digest, _)| digest));
         let (family, config) = self.families.of(config).map_err(failed)?;
         let part = self.part(unit);
-        // Each trial has a log of its own.
-        let log = self.hosting.log.as_ref();
-        let log = log.map(|folder| logs::file_of(folder, unit.trial));
-        let rows = Some(self.blobs.path(&blob.digest));
-        let hosting = Hosting { log, rows, ..self.hosting.clone() };
+        hosting.rows = Some(self.blobs.path(&blob.digest));
         let work = |unit_seed| wallaby_train::Unit {
             config: &config,
             problem: &self.problem,
@@ -135,24 +173,29 @@ impl Workbench {
             unit_seed,
             state: input.map(|(_, bytes)| bytes),
             partition: Some(blob.digest),
-            device: self.devices.of_slot(slot),
+            device: self.devices.of_slot(hosting.slot),
             progress,
             hosting: &hosting,
         };
-        let (next, mut metrics) = match unit.step {
+        let (next, mut metrics, program) = match unit.step {
             Step::Train(id) => {
                 let seed = Seed::of_unit(self.seed, unit.trial, unit.epoch, id);
-                let trained = family.train(&work(seed), &*partition).map_err(failed)?;
-                (Some(trained.state), trained.metrics)
+                let (trained, program) =
+                    family.train_with_output(&work(seed), &*partition).map_err(failed)?;
+                (Some(trained.state), trained.metrics, program)
             }
             Step::Validate if input.is_none() => return Err(untrained()),
             Step::Validate => {
                 let seed = Seed::of_trial(self.seed, unit.trial).child("validation");
-                (None, family.validate(&work(seed), &*partition).map_err(failed)?)
+                let holds_slot =
+                    hosting.machine.as_ref().is_some_and(|it| it.has_resident(&hosting));
+                let program =
+                    holds_slot.then(|| ProgramOutput { holds_slot, ..ProgramOutput::default() });
+                (None, family.validate(&work(seed), &*partition).map_err(failed)?, program)
             }
         };
         self.problem.restore_metrics(&mut metrics);
-        Ok((next, metrics))
+        Ok(Computed { next, metrics, program })
     }
 
     /// Which part of its training a unit is, in epochs, if the trial visits the partitions in their
@@ -260,7 +303,11 @@ fn refused(why: impl std::fmt::Display) -> Failure {
 fn failure(error: UnitError, input: Option<Digest>) -> Failure {
     let detail = error.to_string();
     match (error, input) {
-        (UnitError::Diverged { .. }, _) => Failure::Diverged(detail),
+        (UnitError::Diverged { .. } | UnitError::Hosted(ProgramError::Diverged(_)), _) => {
+            Failure::Diverged(detail)
+        }
+        (UnitError::Hosted(ProgramError::Misread(_)), _) => Failure::Misread(detail),
+        (UnitError::Hosted(ProgramError::CodeChanged(_)), _) => Failure::CodeChanged(detail),
         (UnitError::Stopped, _) => Failure::Stopped,
         (UnitError::BadState(_), Some(state)) => Failure::StateUnusable { state, detail },
         (UnitError::RowsLost(_), _) => Failure::DataUnusable(detail),

@@ -3,7 +3,7 @@
 use super::{Outcome, RunPath, look_at_run, report, show};
 use crate::error::{Code, Error};
 use crate::recorded::Recorded;
-use crate::results::{weights_digest, write_best};
+use crate::results::{final_state, weights_digest, write_best};
 use clap::Args;
 use serde_json::{Value as Json, json};
 use wallaby_actors::blobs::BlobStore;
@@ -48,7 +48,14 @@ fn refresh_weights(recorded: &Recorded) -> Result<(), Error> {
         Ok(state) => {
             let expected = exported(&state).ok().map(|model| Digest::of(&model.bytes));
             if expected != weights_digest(folder) {
-                write_best(folder, study, &recorded.facts()?, &state)?;
+                recorded.bring(final_state(study).into_iter())?;
+                write_best(
+                    folder,
+                    study,
+                    &recorded.facts()?,
+                    &state,
+                    &BlobStore::open(&folder.blobs())?,
+                )?;
             }
         }
         Err(error) if weights_digest(folder).is_none() => {

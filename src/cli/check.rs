@@ -1,5 +1,7 @@
 //! `wallaby check FILE`.
 
+mod trial;
+
 use super::reading::reading;
 use super::submit::with_data_of;
 use super::{Outcome, Overrides, report, show};
@@ -8,14 +10,14 @@ use crate::cluster::ClusterArgs;
 use crate::data_table::{checked, data_table};
 use crate::error::{Code, Error};
 use crate::json;
-use crate::launch::{Understood, read_study, understand};
+use crate::launch::{Site, Understood, read_study, understand};
 use crate::study_file::search_words;
 use crate::too_large::too_large;
 use clap::Args;
 use std::path::PathBuf;
 use wallaby_actors::memory::granted;
 use wallaby_data::mistake::counted;
-use wallaby_train::{Devices, Registry};
+use wallaby_train::Registry;
 
 /// Check a study file and its data, and show what is understood of it
 #[derive(Debug, Args)]
@@ -31,22 +33,26 @@ pub(super) struct CheckArgs {
     cluster: ClusterArgs,
     #[command(flatten)]
     overrides: Overrides,
+    /// Run the first trial, and show which output lines become which values. Nothing is recorded
+    #[arg(long, conflicts_with_all = ["json", "data_of"])]
+    trial: bool,
     /// Print a JSON object: source, columns (name, holds, missing, becomes), first (rows, as texts),
-    /// target, task, why, rows, search
+    /// target, task, why, rows, search, code
     #[arg(long)]
     json: bool,
 }
 
 pub(super) fn check(args: &CheckArgs, registry: &Registry) -> Outcome {
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
-    let devices = Devices::open(file.run.device)?;
+    let site = Site::local(&file)?;
+    site.require_resources(&file)?;
     let memory = file.run.memory.unwrap_or_else(granted);
     let understood = match &args.data_of {
         Some(other) => with_data_of(file, other, &args.cluster.client()?, registry)?,
         None => understand(file, reading())?,
     };
-    let understood = understood.with_fitting(registry)?.with_known()?;
-    if let Some(why) = too_large(&understood, memory, devices.kind(), registry) {
+    let understood = understood.with_fitting(registry)?.with_known()?.for_local_run()?;
+    if let Some(why) = too_large(&understood, memory, site.devices.kind(), registry) {
         return Err(Error::Unfit(why));
     }
     doubts(&understood).iter().for_each(|doubt| report(doubt));
@@ -55,14 +61,18 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> Outcome {
         return Ok(Code::Done);
     }
     let (path, table, search) = (args.file.display(), data_table(&understood), search(&understood));
-    show(&format!("{table}{search}\n{path}: no mistakes\n"));
+    show(&format!("{table}{search}\n"));
+    if args.trial {
+        trial::run(understood, registry)?;
+    }
+    show(&format!("{path}: no mistakes\n"));
     Ok(Code::Done)
 }
 
 /// What is searched, in a line.
 fn search(understood: &Understood) -> String {
     let spec = &understood.spec;
-    let cut = understood.cut.as_ref().map_or(1, |cut| cut.partitions.len());
+    let cut = understood.cut.as_ref().map_or(1, |(cut, _)| cut.partitions.len());
     let partitions = understood.plan.as_ref().map_or(cut, |plan| plan.partitions());
     let names: Vec<&str> = spec.search.space.domains.keys().map(String::as_str).collect();
     format!(

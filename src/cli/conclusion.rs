@@ -4,16 +4,18 @@ use super::{Manner, Outcome, report, show, width};
 use crate::best_model::kept_test;
 use crate::error::{Code, Error};
 use crate::open_run::OpenRun;
-use crate::progress::{duration, event_now, number, pause_words};
+use crate::progress::{duration, event_now, number, pause_words, problem_lines};
 use crate::ranking::{self, without_best};
 use crate::results;
 use crate::run_folder::{RunFolder, resume_command};
 use wallaby_core::record::{Conclusion, End, Pause};
 use wallaby_core::study::{Phase, Study};
+use wallaby_core::unit::Failure;
 
 /// Says what came of it.
 pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome {
     present(&run.folder, study, manner);
+    report(&problem_lines(study, &run.folder.path().to_string_lossy()).join("\n"));
     match &study.phase {
         Phase::Ended(Conclusion::Cancelled) => {
             report(&format!("{} was cancelled", run.folder.path().display()));
@@ -26,6 +28,9 @@ pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome 
         }
         Phase::Paused(Pause::StorageFull(why)) => {
             Err(Error::StoodStill { why: why.clone(), code: Code::StorageFull })
+        }
+        Phase::Paused(Pause::CodeChanged(why)) => {
+            Err(Error::StoodStill { why: why.clone(), code: Code::Paused })
         }
         Phase::Paused(Pause::DataLost(why)) => {
             Err(Error::StoodStill { why: data_lost(run, why), code: Code::Damaged })
@@ -112,6 +117,10 @@ fn no_result(folder: &RunFolder, study: &Study) -> Error {
 
 /// Why no trial has a result, as far as that is known.
 pub(super) fn without_result(study: &Study) -> String {
+    let misread = study.trials.iter().find_map(|trial| match &trial.end {
+        Some(End::Failed(Failure::Misread(why))) => Some(format!("; it was stopped because {why}")),
+        _ => None,
+    });
     let failed = study.trials.iter().find_map(|trial| match &trial.end {
         Some(End::Failed(failure)) => Some(format!(": {} {failure}", trial.id)),
         _ => None,
@@ -120,5 +129,5 @@ pub(super) fn without_result(study: &Study) -> String {
     let late = (study.phase == Phase::Ended(Conclusion::WallClockSpent)).then(|| late.to_owned());
     let limits = !study.creation.spec.limits.is_empty();
     let limits = limits.then(|| format!(" that counts: {}", without_best(study)));
-    failed.or(late).or(limits).unwrap_or_default()
+    misread.or(failed).or(late).or(limits).unwrap_or_default()
 }

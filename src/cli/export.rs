@@ -6,7 +6,7 @@ use crate::error::{Code, Error};
 use crate::progress::Progress;
 use crate::ranking;
 use crate::recorded::{Recorded, facts_of};
-use crate::results::write_best;
+use crate::results::{final_state, write_best};
 use crate::sheet::Sheet;
 use crate::trackers::{Mlflow, TENSORBOARD, TensorBoard, mlflow_server, retell};
 use crate::whole_file::write_out;
@@ -173,8 +173,12 @@ fn leave_best(recorded: &Recorded) -> Result<(), Error> {
     let best = recorded.study.best().filter(|_| recorded.distant.is_some());
     let Some((_, best)) = best else { return Ok(()) };
     recorded.bring_best()?;
-    match BlobStore::open(&recorded.folder.blobs())?.get(&best.state) {
-        Ok(state) => write_best(&recorded.folder, &recorded.study, &recorded.facts()?, &state),
+    recorded.bring(final_state(&recorded.study).into_iter())?;
+    let blobs = BlobStore::open(&recorded.folder.blobs())?;
+    match blobs.get(&best.state) {
+        Ok(state) => {
+            write_best(&recorded.folder, &recorded.study, &recorded.facts()?, &state, &blobs)
+        }
         Err(_) => Ok(()),
     }
 }

@@ -41,6 +41,9 @@ pub(super) struct ExtendArgs {
     /// The same for the time that all units take together
     #[arg(long, value_name = "TIME|+TIME")]
     compute: Option<String>,
+    /// How long one trial may train, or how much longer; `none` for no limit
+    #[arg(long, value_name = "TIME|+TIME")]
+    trial_timeout: Option<String>,
     /// The value of the objective at which the study ends; `none` for none
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     target: Option<String>,
@@ -54,7 +57,23 @@ pub(super) struct ExtendArgs {
 pub(super) fn extend(args: &ExtendArgs, registry: &Registry) -> Outcome {
     let recorded = look_at_run(&args.path)?;
     let budget = args.budget(&recorded, registry)?;
-    expect_more(&recorded, &budget)?;
+    let (study, before) = (&recorded.study, recorded.study.creation.spec.budget);
+    let exited = study.trials.iter().filter(|trial| trial.exit.is_some()).count();
+    let outlasts_programs = exited > 0 && budget.epochs > before.epochs;
+    let is_enqueued = orders::waiting(&recorded.folder)
+        .iter()
+        .flatten()
+        .any(|it| matches!(it.event, Event::ConfigWanted(_)));
+    let is_useful = outlasts_programs
+        || is_enqueued && budget.trials > before.trials
+        || budget.trial_timeout_seconds != before.trial_timeout_seconds;
+    expect_more(&recorded, &budget, is_useful || leaves_something(study, &budget))?;
+    if outlasts_programs {
+        report(&format!(
+            "the program has already exited in {exited} of {} trials: those get no more epochs",
+            study.trials.len()
+        ));
+    }
     if recorded.study.began_in_format_1() {
         check_migrated(&recorded, &budget)?;
     }
@@ -122,6 +141,12 @@ impl ExtendArgs {
             ("epochs", self.epochs.as_ref().map(|text| whole(text, now.epochs))),
             ("wall_clock", self.wall_clock.as_ref().map(|text| time(text, wall_clock))),
             ("compute", self.compute.as_ref().map(|text| time(text, compute))),
+            (
+                "trial_timeout",
+                self.trial_timeout
+                    .as_ref()
+                    .map(|text| time(text, now.trial_timeout_seconds.unwrap_or(0))),
+            ),
             ("target", self.target.clone()),
         ];
         let given = given.into_iter().filter_map(|(key, text)| Some((key, text?)));
@@ -140,6 +165,7 @@ impl ExtendArgs {
                 "epochs" => budget.epochs = read.epochs,
                 "wall_clock" => budget.wall_clock_seconds = read.wall_clock_seconds,
                 "compute" => budget.compute_seconds = read.compute_seconds,
+                "trial_timeout" => budget.trial_timeout_seconds = read.trial_timeout_seconds,
                 _ => budget.target = read.target,
             }
         }
@@ -147,6 +173,7 @@ impl ExtendArgs {
             match key {
                 "wall_clock" => budget.wall_clock_seconds = None,
                 "compute" => budget.compute_seconds = None,
+                "trial_timeout" => budget.trial_timeout_seconds = None,
                 "target" => budget.target = None,
                 _ => return Err(Error::Usage(format!("--{key} none: expected a number"))),
             }
@@ -168,11 +195,19 @@ pub(super) fn reread(
 }
 
 /// Refuses a budget with which a study that is over has nothing left to do.
-fn expect_more(recorded: &Recorded, budget: &Budget) -> Result<(), Error> {
+pub(super) fn expect_more(
+    recorded: &Recorded,
+    budget: &Budget,
+    has_work: bool,
+) -> Result<(), Error> {
     let (study, title) = (&recorded.study, recorded.title());
     let refuse = |why: String| Err(Error::Usage(format!("{title} {why}")));
     let seconds = |millis: u64| millis.div_ceil(1000);
     match study.phase {
+        Phase::Ended(Conclusion::Misread) => refuse(
+            "was stopped because its output is ambiguous: correct the study file and run it again"
+                .to_owned(),
+        ),
         Phase::Ended(Conclusion::Cancelled) => {
             refuse("was cancelled, expected one that may go on".to_owned())
         }
@@ -197,7 +232,7 @@ fn expect_more(recorded: &Recorded, budget: &Budget) -> Result<(), Error> {
         Phase::Ended(_) if reached(study, budget) => {
             refuse("has reached its target, expected another --target or none".to_owned())
         }
-        Phase::Ended(_) if !leaves_something(study, budget) => {
+        Phase::Ended(_) if !has_work => {
             let (trials, epochs) = (study.trials.len(), study.creation.spec.budget.epochs);
             if Population::of(&study.creation.spec).is_some() {
                 return refuse(format!(
@@ -224,5 +259,10 @@ fn leaves_something(study: &Study, budget: &Budget) -> bool {
     let mut spec = study.creation.spec.clone();
     spec.budget = *budget;
     let goes_on = |trial: &wallaby_core::trial::Trial| trial.may_go_on(budget.epochs);
-    spec.trials_max() > study.trials.len() as u64 || study.trials.iter().any(goes_on)
+    // Enqueued configurations come on top of a grid.
+    let has_enqueued = !study.enqueued.is_empty()
+        && budget.trials.is_none_or(|it| it as usize > study.trials.len());
+    has_enqueued
+        || spec.trials_max() > study.trials.len() as u64
+        || study.trials.iter().any(goes_on)
 }

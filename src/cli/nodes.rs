@@ -47,6 +47,7 @@ fn table(nodes: &[NodeInfo]) -> String {
         "pid",
         "numerics",
         "version",
+        "gpus",
         "programs",
     ];
     let row = |node: &NodeInfo| {
@@ -63,6 +64,7 @@ fn table(nodes: &[NodeInfo]) -> String {
             node.pid.to_string(),
             node.numerics.chars().take(8).collect(),
             node.version.clone(),
+            node.gpus.map_or("-".to_owned(), |gpus| gpus.to_string()),
             node.programs.clone().unwrap_or_else(|| "-".to_owned()),
         ]
     };

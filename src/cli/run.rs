@@ -8,9 +8,10 @@ use crate::advice::doubts;
 use crate::anew;
 use crate::best_model::BestModel;
 use crate::best_state::best_state;
+use crate::code::resources;
 use crate::data_table::data_table;
 use crate::error::Error;
-use crate::launch::{read_study, understand};
+use crate::launch::{Site, read_study, understand};
 use crate::observer::Observer;
 use crate::open_run::{OpenRun, choose_folder};
 use crate::orders;
@@ -45,7 +46,7 @@ use wallaby_core::record::Entry;
 use wallaby_core::spec::Inputs;
 use wallaby_core::study::{Phase, Study};
 use wallaby_data::mistake::counted;
-use wallaby_train::{Devices, Registry, canary};
+use wallaby_train::{Registry, canary};
 
 /// How often the live view looks at what the slots run.
 const LOOK: Duration = Duration::from_millis(100);
@@ -83,13 +84,15 @@ pub(super) struct RunArgs {
 
 pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
-    let devices = Devices::open(file.run.device)?;
+    let site = Site::local(&file)?;
+    site.require_resources(&file)?;
     let slots = file.run.slots;
     let memory = file.run.memory.unwrap_or_else(granted);
-    let understood = understand(file, reading())?.with_fitting(registry)?.with_known()?;
+    let understood =
+        understand(file, reading())?.with_fitting(registry)?.with_known()?.for_local_run()?;
     doubts(&understood).iter().for_each(|doubt| report(doubt));
     // The others may still find the best model.
-    let too_large = too_large(&understood, memory, devices.kind(), registry);
+    let too_large = too_large(&understood, memory, site.devices.kind(), registry);
     too_large.iter().for_each(|why| report(why));
     let table = data_table(&understood);
     let runs = args.dir.as_deref().unwrap_or(Path::new(RUNS));
@@ -102,12 +105,12 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
     let path = folder.path().to_owned();
     let run = prepared.file.run.clone();
     let page = if args.open { Some(open_page(&path)?) } else { None };
-    let open = OpenRun::open(folder, lock, Some(prepared), registry);
+    let open = OpenRun::open(folder, lock, Some(prepared), slots, registry);
     let outcome = in_runtime(&path, args.manner, async {
         let mut open = open.await?;
         // These may differ from those that it began with.
         (open.file.run.tensorboard, open.file.run.webhook) = (run.tensorboard, run.webhook);
-        drive(open, slots, args.manner, page.as_ref()).await
+        drive(open, args.manner, page.as_ref()).await
     });
     page.into_iter().for_each(Server::finish);
     outcome
@@ -130,12 +133,8 @@ pub(super) fn go_on(
     registry: &Registry,
 ) -> Outcome {
     let path = folder.path().to_owned();
-    let open = OpenRun::open(folder, lock, None, registry);
-    in_runtime(&path, manner, async {
-        let run = open.await?;
-        let slots = slots.or(run.file.run.slots);
-        drive(run, slots, manner, None).await
-    })
+    let open = OpenRun::open(folder, lock, None, slots, registry);
+    in_runtime(&path, manner, async { drive(open.await?, manner, None).await })
 }
 
 /// Runs on the actors' runtime; an error gets a hint about how to go on.
@@ -165,7 +164,7 @@ fn resumption(run: &Path, manner: Manner) -> Vec<OsString> {
     std::iter::once(OsString::from("resume")).chain(flags).chain(run).collect()
 }
 
-async fn drive(run: OpenRun, slots: Option<u32>, manner: Manner, page: Option<&Server>) -> Outcome {
+async fn drive(run: OpenRun, manner: Manner, page: Option<&Server>) -> Outcome {
     if run.journal_lost {
         let journal = run.folder.journal();
         report(&format!("{} is missing: the study starts from its beginning", journal.display()));
@@ -176,7 +175,8 @@ async fn drive(run: OpenRun, slots: Option<u32>, manner: Manner, page: Option<&S
     if let Some(last) = last.filter(|last| last.may_have_lacked_memory()) {
         report(&last.to_string());
     }
-    let study = run_to_rest(&run, slots, manner, page).await;
+    let study = run_to_rest(&run, manner, page).await;
+    run.site.machine.iter().for_each(|machine| machine.shut_down());
     if let Some(address) = &run.file.run.webhook {
         tell_webhook(address, &run.folder.path().display().to_string(), &study).unwrap_or_else(
             |why| {
@@ -192,21 +192,17 @@ async fn drive(run: OpenRun, slots: Option<u32>, manner: Manner, page: Option<&S
 }
 
 /// Runs the study until it ends or pauses, and leaves its results in the folder.
-async fn run_to_rest(
-    run: &OpenRun,
-    slots: Option<u32>,
-    manner: Manner,
-    page: Option<&Server>,
-) -> Result<Study, Error> {
+async fn run_to_rest(run: &OpenRun, manner: Manner, page: Option<&Server>) -> Result<Study, Error> {
     let (mut study, mut mlflow) = (run.study.clone(), None);
     let pending = orders::waiting(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
     if !matches!(study.phase, Phase::Ended(_)) || !pending.is_empty() {
+        run.site.require_resources(&run.file)?;
         let mut about = run.folder.require()?;
         if std::mem::take(&mut about.ended) {
             run.folder.set_about(&about)?;
         }
-        let slots = slots.unwrap_or_else(|| run.devices.slots());
-        let numerics = canary(run.devices.first());
+        let slots = run.site.slots;
+        let numerics = canary(run.site.devices.first());
         let numerics = numerics.map_err(|error| Error::Unexpected(error.to_string()))?;
         announce(run, slots, numerics, manner);
         let entries = run.entries().await?;
@@ -272,7 +268,7 @@ async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
             let model = BestModel { study, bench: &bench, trial, state: &state };
             model.keep_test(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
         }
-        results::write_best(&run.folder, study, &run.facts, &state)?;
+        results::write_best(&run.folder, study, &run.facts, &state, &run.blobs)?;
     }
     let entries = run.entries().await?;
     results::write_report(&run.folder, &entries, study, &run.facts)
@@ -290,7 +286,7 @@ async fn follow(
     stage.iter().for_each(Stage::make_way_for_panics);
     quiet_panics_of_trainers();
     // Before the node, so that none comes while nobody listens.
-    let signals = Signals::listen();
+    let signals = Signals::listen_for(run.site.machine.as_deref());
     let signals = signals.map_err(|error| Error::Unexpected(format!("no signals: {error}")))?;
     let mut node = Node::start(NodeArgs {
         slots,
@@ -299,6 +295,7 @@ async fn follow(
         blobs: Arc::clone(&run.blobs),
         running: run.folder.join("running"),
         make_bench: run.make_bench(),
+        capacity: run.site.machine.as_ref().map(|machine| machine.capacity()),
     })
     .await?;
     let studies = node.studies();
@@ -448,6 +445,11 @@ fn announce(run: &OpenRun, slots: u32, numerics: Digest, manner: Manner) {
              resumes from its checkpoints, but will not be bit-identical to an uninterrupted run",
             study.commits
         ));
+    }
+    if let Some(share) =
+        run.site.machine.as_ref().and_then(|it| resources::default_share(&run.file, it))
+    {
+        report(&share);
     }
     let mut spec = study.creation.spec.clone();
     for order in orders::waiting(&run.folder).into_iter().flatten() {

@@ -7,7 +7,7 @@ use crate::error::{Code, Error};
 use crate::json;
 use crate::moment;
 use crate::printed::Running;
-use crate::progress::number;
+use crate::progress::{failure_lines, number};
 use crate::table::aligned;
 use clap::Args;
 use wallaby_actors::cluster::api_types::{RunningInfo, StudyInfo, StudyPhase, WantedPhase};
@@ -140,6 +140,9 @@ fn table(studies: &[StudyInfo]) -> String {
     let mut table =
         aligned(&std::iter::once(head).chain(studies.iter().map(row)).collect::<Vec<_>>());
     for study in studies {
+        failure_lines(&study.failures, &study.name)
+            .iter()
+            .for_each(|line| table += &format!("{}: {line}\n", study.name));
         waits(study).for_each(|why| table += &format!("{} waits: {why}\n", study.name));
     }
     let leaderless =
@@ -166,6 +169,9 @@ fn facts(study: &StudyInfo) -> String {
         ("data", data(study)),
         ("began", format!("{} (UTC)", moment::minute(Moment(study.created_at)))),
     ];
+    facts.extend(
+        failure_lines(&study.failures, &study.name).into_iter().map(|line| ("failed", line)),
+    );
     facts.extend(waits(study).map(|why| ("waits", why)));
     let rows = facts.into_iter().map(|(name, fact)| vec![name.to_owned(), fact]);
     aligned(&rows.collect::<Vec<_>>())

@@ -4,7 +4,7 @@ use super::reading::reading;
 use super::{Outcome, Overrides, report, show};
 use crate::advice::doubts;
 use crate::cluster::{Client, ClusterArgs, ClusterError, Submission, Upload, block_on};
-use crate::code::Code as CodeFiles;
+use crate::code::resources;
 use crate::description::bytes_text;
 use crate::error::{Code, Error};
 use crate::launch::{Understood, read_study, understand, understand_with};
@@ -19,8 +19,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role};
 use wallaby_core::record::Record;
+use wallaby_core::resources::{Capacity, Request};
 use wallaby_core::spec::{NAME_MAX, is_name};
-use wallaby_data::mistake::counted;
 use wallaby_train::{DeviceKind, Registry};
 
 /// For how long the nodes of a cluster that is being started may not answer yet.
@@ -73,23 +73,17 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
     let client = Arc::new(args.cluster.client()?);
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
     let nodes = block_on(async { Ok(answers(&client).await?) })?;
-    let runs_programs = file.models.families().any(|name| registry.is_program(name));
-    if runs_programs {
-        look_for_programs(&nodes)?;
+    if let Some(program) = &file.program {
+        look_for_programs(&nodes, &program.spec.resources)?;
     }
     let understood = match &args.data_of {
         Some(other) => with_data_of(file, other, &client, registry)?,
         None => understand(file, reading())?,
     };
-    let mut understood = understood.with_fitting(registry)?.with_known()?;
-    if runs_programs {
-        understood.code = CodeFiles::of(&understood.spec.models)?;
-        let (files, bytes) = (understood.code.len(), bytes_text(understood.code.bytes() as u64));
-        report(&format!(
-            "its code goes along: {}, {bytes}",
-            counted(files as u64, "file", "files")
-        ));
-    }
+    let understood = understood
+        .with_fitting(registry)?
+        .with_known()?
+        .with_snapshot(&[&client.config().secret_file])?;
     if let Some(why) = smallest(&nodes).and_then(|node| {
         // Whatever computes there, this much is in the memory of the node.
         let why = too_large(&understood, node.memory, DeviceKind::Cuda, registry)?;
@@ -174,7 +168,7 @@ fn of_other_numerics(nodes: &[NodeInfo]) -> Option<String> {
 }
 
 /// Refuses a study that no node can run, and tells who will not.
-fn look_for_programs(nodes: &[NodeInfo]) -> Result<(), Error> {
+fn look_for_programs(nodes: &[NodeInfo], request: &Request) -> Result<(), Error> {
     let there = nodes.iter().filter(|node| node.state != NodeState::Left);
     let (able, others): (Vec<_>, Vec<_>) = there.partition(|node| node.programs.is_some());
     let Some(first) = able.first() else {
@@ -182,6 +176,20 @@ fn look_for_programs(nodes: &[NodeInfo]) -> Result<(), Error> {
                    interpreter for them; `wallaby run` runs this study here";
         return Err(Error::Usage(why.to_owned()));
     };
+    let capacities = able.iter().filter_map(|node| {
+        Some((
+            node.name.as_str(),
+            Capacity::new(node.gpus? as u32, node.cpus? as u32, node.memory, None),
+        ))
+    });
+    let capacities: Vec<_> = capacities.collect();
+    if capacities.is_empty() {
+        return Err(Error::Usage(
+            "the nodes run an older release, which cannot take code as a blob: upgrade them"
+                .to_owned(),
+        ));
+    }
+    resources::require(request, &capacities)?;
     let names = |nodes: &[&NodeInfo]| {
         nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
     };

@@ -56,7 +56,7 @@ fn paused(name: &str, cause: &Pause) -> Outcome {
     let words = pause_words(cause);
     report(&format!("{name} is paused ({words}); `wallaby resume {name}` goes on"));
     Ok(match cause {
-        Pause::Requested => Code::Paused,
+        Pause::Requested | Pause::CodeChanged(_) => Code::Paused,
         Pause::StorageFull(_) => Code::StorageFull,
         Pause::DataLost(_) => Code::Damaged,
         Pause::StorageBroken(_) => Code::Unexpected,

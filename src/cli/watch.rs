@@ -4,7 +4,9 @@ use super::conclusion::without_result;
 use super::{LOG, Manner, Outcome, report, show, width};
 use crate::cluster::{ClusterArgs, Watching, block_on};
 use crate::error::{Code, Error};
-use crate::progress::{All, Events, Live, Plain, Progress, Stage, Warnings, event_now};
+use crate::progress::{
+    All, Events, Live, Plain, Progress, Stage, Warnings, event_now, problem_lines,
+};
 use crate::ranking;
 use clap::Args;
 use std::io::{stderr, stdout};
@@ -94,6 +96,7 @@ fn conclude(name: &str, study: &Study, manner: Manner) -> Outcome {
 
 /// The exit code of a study that has ended.
 pub(super) fn end_code(name: &str, study: &Study) -> Outcome {
+    report(&problem_lines(study, name).join("\n"));
     if study.phase == Phase::Ended(Conclusion::Cancelled) {
         report(&format!("{name} was cancelled"));
         return Ok(Code::Cancelled);

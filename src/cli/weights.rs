@@ -7,10 +7,11 @@ use crate::launch::workbench;
 use crate::recorded::Recorded;
 use crate::whole_file::write_out;
 use clap::Args;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_core::ids::{Digest, TrialId};
+use wallaby_programs::checkpoint::Checkpoint;
 use wallaby_train::{Registry, exported};
 
 /// How often a trial that goes on may replace a checkpoint before that was read.
@@ -34,6 +35,9 @@ pub(super) struct WeightsArgs {
     /// The file for the weights [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// For a command or function: write the files of its $WALLABY_FOLDER into this folder
+    #[arg(long, value_name = "DIR", conflicts_with = "out")]
+    files: Option<PathBuf>,
     /// Do not train again
     #[arg(long)]
     stored: bool,
@@ -47,12 +51,32 @@ pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> Outcome {
         true => stored(args)?,
         false => state(&read_run(&args.path)?, registry, args.trial)?,
     };
+    if let Some(folder) = &args.files {
+        return write_files(folder, &state, args.last);
+    }
     let model = exported(&state).map_err(|error| {
         Error::Unexpected(format!("the state of trial {}: {error}", args.trial))
     })?;
     match &args.out {
         Some(path) => write_out(path, &model.bytes)?,
         None => show_bytes(&model.bytes),
+    }
+    Ok(Code::Done)
+}
+
+fn write_files(folder: &Path, state: &[u8], is_last: bool) -> Outcome {
+    let checkpoint = Checkpoint::decode(state)
+        .map_err(|_| Error::Usage("--files is for commands and functions; use --out".to_owned()))?;
+    let files = if is_last { checkpoint.files } else { checkpoint.into_epoch_files() };
+    if files.is_empty() {
+        report("its $WALLABY_FOLDER was empty then; --last gives the files that it ended with");
+    }
+    for (name, bytes) in files {
+        let path = folder.join(name);
+        path.parent()
+            .map_or(Ok(()), std::fs::create_dir_all)
+            .map_err(|it| Error::file(&path, it))?;
+        write_out(&path, &bytes)?;
     }
     Ok(Code::Done)
 }

@@ -99,7 +99,7 @@ impl Client {
     }
 
     /// Its cluster.
-    pub(super) fn config(&self) -> &ClusterConfig {
+    pub(crate) fn config(&self) -> &ClusterConfig {
         &self.config
     }
 

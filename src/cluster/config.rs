@@ -100,8 +100,17 @@ const SECTIONS: Sections = &[
             ),
             (
                 "user",
-                "The number of the first of 1000 users that run them, one for each study; if absent, 60000 if \
+                "The number of the first of 1000 users that run them, one for each submitter; if absent, 60000 if \
                  the node runs as root, else they run as the node's own user",
+            ),
+            (
+                "env",
+                "Environment variables that programs inherit from the node, such as HF_TOKEN,WANDB_*",
+            ),
+            (
+                "cache",
+                "The folder for their home directories and download caches; default: inside `data`, or \
+                 /var/cache/wallaby if they run as other users",
             ),
         ],
     ),
@@ -167,6 +176,10 @@ pub(crate) struct NodeConfig {
     pub(crate) python: Option<PathBuf>,
     /// The number of the user that runs them.
     pub(crate) user: Option<u32>,
+    /// The variables that they inherit.
+    pub(crate) env: Vec<String>,
+    /// The folder for their home directories.
+    pub(crate) cache: Option<PathBuf>,
 }
 
 impl ClusterConfig {
@@ -306,9 +319,27 @@ impl NodeConfig {
                 field.text(expected, &mut report).map(PathBuf::from)
             }),
             user: user.and_then(|field| field.whole(0..=USER_MAX, &mut report)),
+            env: section
+                .get("env")
+                .iter()
+                .flat_map(Field::items)
+                .filter_map(|it| variable_name(&it, &mut report))
+                .collect(),
+            cache: section
+                .get("cache")
+                .map(|_| path(&section, "cache", "a folder", folder, &mut report)),
         };
         report.finish(config)
     }
+}
+
+fn variable_name(field: &Field<'_>, report: &mut Report) -> Option<String> {
+    let expected = "a list of variable names without values, such as [\"HF_TOKEN\", \"WANDB_*\"]";
+    let name = field.text(expected, report)?;
+    if !name.trim_end_matches('*').chars().all(|it| it.is_alphanumeric() || it == '_') {
+        field.remark(format!("expected {expected}"), report);
+    }
+    Some(name.to_owned())
 }
 
 /// `host:port` or `host:from-to`.

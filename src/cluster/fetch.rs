@@ -11,7 +11,7 @@ use crate::launch::{THIS_NODE, workbench};
 use crate::open_run::{THE_STUDY, require_ours};
 use crate::recorded::Recorded;
 use crate::recorded::migrate;
-use crate::results::{write_best, write_report, write_tables};
+use crate::results::{irreplaceable, write_best, write_report, write_tables};
 use crate::run_folder::{About, FolderError, Lock, RunFolder};
 use std::path::Path;
 use std::sync::Arc;
@@ -68,10 +68,11 @@ pub(crate) async fn fetch(
     replace_journal(&folder, &remote.entries).await?;
     let store = BlobStore::open(&folder.blobs())?;
     let manifest = &study.creation.manifest;
-    let rows = manifest.blobs().map(|blob| blob.digest).filter(|_| extent.data);
+    let rows = manifest.data().map(|blob| blob.digest).filter(|_| extent.data);
     let test = manifest.test.map(|blob| blob.digest).filter(|_| !extent.data && extent.computed);
     let best = study.best().map(|(_, best)| best.state);
-    let wanted = best.into_iter().chain(test).chain(rows);
+    let others = irreplaceable(study).filter(|digest| Some(*digest) != best);
+    let wanted = best.into_iter().chain(others).chain(test).chain(rows);
     let brought = bring(client, wanted, &store, Some(&warn)).await?;
     if let Some((why, others)) = brought.missing.split_first() {
         let others = match others.len() {
@@ -160,8 +161,9 @@ fn leave_results(
     write_tables(folder, study, &facts)?;
     let best = study.best().map(|(_, best)| best.state);
     if let Some(best) = best.filter(|_| !extent.computed) {
-        match BlobStore::open(&folder.blobs())?.get(&best) {
-            Ok(state) => write_best(folder, study, &facts, &state)?,
+        let blobs = BlobStore::open(&folder.blobs())?;
+        match blobs.get(&best) {
+            Ok(state) => write_best(folder, study, &facts, &state, &blobs)?,
             Err(_) => warn("the best model is on no node; `wallaby fetch` trains it again"),
         }
     } else if best.is_some() {
@@ -173,7 +175,7 @@ fn leave_results(
             let model = BestModel { study, bench: &bench, trial, state: &state };
             model.keep_test(folder).unwrap_or_else(|error| warn(&error.to_string()));
         }
-        write_best(folder, study, &facts, &state)?;
+        write_best(folder, study, &facts, &state, &bench.blobs)?;
     }
     write_report(folder, &recorded.entries, study, &facts)?;
     if ended {

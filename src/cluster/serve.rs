@@ -1,31 +1,28 @@
 //! Runs a node of a cluster from its configuration, until it is told to end or cannot go on.
 
 use super::config::{ClusterConfig, NodeConfig};
+use super::programs::Programs;
 use super::{Client, ClusterError, webhooks};
 use crate::anew;
 use crate::error::{Code, Error};
-use crate::launch::workbench_on;
+use crate::launch::Site;
 use crate::recorded::facts_of;
 use crate::signals::Signals;
 use crate::web::{Pages, Served};
 use rustix::process::geteuid;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_actors::MakeBench;
-use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::cluster::node::{ClusterNode, ClusterNodeArgs, ClusterNodeError};
 use wallaby_actors::memory::{Memory, granted};
 use wallaby_actors::trainer::quiet_panics_of_trainers;
-use wallaby_actors::workbench::{Source, Workbench};
-use wallaby_core::record::Creation;
 use wallaby_links::gossip::GossipError;
 use wallaby_links::port::PortError;
 use wallaby_links::secret::Secret;
+use wallaby_programs::Machine;
+use wallaby_programs::gpus::Gpus;
 use wallaby_train::{Devices, Registry, canary};
 
 /// How long a node that is asked to end may take to hand over. Docker ends whoever takes ten seconds.
@@ -40,12 +37,16 @@ pub(crate) fn serve(
     registry: &Registry,
     say: impl Fn(&str),
 ) -> Result<Code, Error> {
-    let args = node_args(config, registry)?;
+    let memory = config.memory.unwrap_or_else(granted);
+    let machine =
+        config.python.as_ref().map(|_| Machine::new(Gpus::discover(), memory, config.slots));
+    let args = node_args(config, machine.clone(), registry)?;
     let pages = pages(config)?;
     quiet_panics_of_trainers();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::Unexpected(error.to_string()))?;
-    let code = runtime.block_on(run(config, args, pages, &say));
+    let code = runtime.block_on(run(config, args, machine.as_deref(), pages, &say));
+    machine.inspect(|machine| machine.shut_down());
     if let Err(Error::ClusterNode(
         error @ (ClusterNodeError::WornOut | ClusterNodeError::BeginsAgain(_)),
     )) = &code
@@ -61,10 +62,12 @@ pub(crate) fn serve(
 async fn run(
     config: &NodeConfig,
     args: ClusterNodeArgs,
+    machine: Option<&Machine>,
     pages: Option<Pages>,
     say: impl Fn(&str),
 ) -> Result<Code, Error> {
-    let mut signals = Signals::listen().map_err(|error| Error::Unexpected(error.to_string()))?;
+    let mut signals =
+        Signals::listen_for(machine).map_err(|error| Error::Unexpected(error.to_string()))?;
     say(&format!("{} looks for its cluster from {}\n", config.name, config.listen));
     let start = ClusterNode::start(args);
     let mut node = tokio::select! {
@@ -150,14 +153,27 @@ fn refused(config: &NodeConfig, error: ClusterNodeError) -> Error {
     Error::Usage(format!("node.{key} = {address:?}: {why}; choose another with --{key} HOST:PORT"))
 }
 
-fn node_args(config: &NodeConfig, registry: &Registry) -> Result<ClusterNodeArgs, Error> {
+fn node_args(
+    config: &NodeConfig,
+    machine: Option<Arc<Machine>>,
+    registry: &Registry,
+) -> Result<ClusterNodeArgs, Error> {
     let secret = Secret::read(&config.cluster.secret_file).map_err(ClusterError::from)?;
     let devices = Devices::open(config.device)?;
     let numerics = canary(devices.first()).map_err(|error| Error::Unexpected(error.to_string()))?;
-    let slots = config.slots.unwrap_or_else(|| devices.slots());
+    let capacity = machine.as_ref().map(|machine| machine.capacity());
+    let slots =
+        config.slots.unwrap_or_else(|| devices.slots().max(capacity.map_or(0, |it| it.gpus)));
     let memory = Memory::new(config.memory.unwrap_or_else(granted), slots);
     let programs = Programs::of(config)?;
     let found = programs.as_ref().map(|programs| programs.found.clone());
+    let site = Site {
+        devices,
+        memory: Arc::clone(&memory),
+        slots,
+        machine,
+        projects: std::env::temp_dir(),
+    };
     Ok(ClusterNodeArgs {
         name: config.name.clone(),
         data: config.data.clone(),
@@ -172,7 +188,8 @@ fn node_args(config: &NodeConfig, registry: &Registry) -> Result<ClusterNodeArgs
         numerics,
         secret,
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        make_bench: bench_maker(devices, Arc::clone(&memory), registry.clone(), programs, slots),
+        make_bench: bench_maker(site, registry.clone(), programs),
+        capacity,
         programs: found,
         web: config.web_advertise.clone(),
         memory,
@@ -190,111 +207,24 @@ fn resolve(key: &str, address: &str) -> Result<SocketAddr, Error> {
 
 /// What the units of any study work with here: on this node's devices, whatever the study's file
 /// says of another machine.
-fn bench_maker(
-    devices: Devices,
-    memory: Arc<Memory>,
-    registry: Registry,
-    programs: Option<Programs>,
-    slots: u32,
-) -> Arc<MakeBench> {
+fn bench_maker(site: Site, registry: Registry, programs: Option<Programs>) -> Arc<MakeBench> {
+    // Missing data comes from other nodes, never from the paths in the study.
     Arc::new(move |creation, blobs, others| {
-        let here = (devices.clone(), Arc::clone(&memory));
-        let made = bench(here, &registry, creation, blobs, others).and_then(|mut bench| {
-            if creation.spec.models.families().any(|name| registry.is_program(name)) {
-                let programs =
-                    programs.as_ref().ok_or_else(|| Error::Usage(NO_PROGRAMS.to_owned()))?;
-                bench.hosting.slots = slots;
-                bench.hosting.interpreter = Some(programs.python.clone());
-                bench.hosting.user = programs.user_of(creation);
-                bench.hosting.is_foreign = true;
-                // Its processes end with the study.
-                bench.families = bench.families.with_own_programs();
-            }
-            Ok(bench)
-        });
+        let made = if creation.spec.models.families().any(|name| registry.is_program(name)) {
+            programs.as_ref().ok_or(NO_PROGRAMS)?.workbench(
+                site.clone(),
+                creation,
+                blobs,
+                others,
+                &registry,
+            )
+        } else {
+            facts_of(creation)
+                .and_then(|facts| site.workbench(creation, &facts, blobs, others, &registry))
+        };
         made.map_err(|error| error.to_string())
     })
 }
 
 /// Why a node does not serve some studies.
 const NO_PROGRAMS: &str = "this node runs no programs of users: `node.python` is not set";
-
-fn bench(
-    (devices, memory): (Devices, Arc<Memory>),
-    registry: &Registry,
-    creation: &Creation,
-    blobs: Arc<BlobStore>,
-    others: Box<Source>,
-) -> Result<Workbench, Error> {
-    // Only who submitted the study reads the source of its data: what a path means here is
-    // something else.
-    workbench_on(devices, memory, creation, &facts_of(creation)?, blobs, others, registry)
-}
-
-/// How programs of users run here.
-struct Programs {
-    python: PathBuf,
-    /// The first of the users that run them.
-    user: Option<u32>,
-    /// The versions of what they find.
-    found: String,
-}
-
-/// Prints the versions of the interpreter and of what models are usually made with.
-const VERSIONS: &str = r#"
-import importlib.metadata, platform
-print("Python", platform.python_version(), end="")
-for name in ("torch", "tensorflow", "jax", "scikit-learn", "numpy"):
-    try:
-        print(",", name, importlib.metadata.version(name), end="")
-    except importlib.metadata.PackageNotFoundError:
-        pass
-"#;
-
-/// The first of the users that run programs if nobody says otherwise, and how many there are: one for each
-/// study, so that studies do not reach each other's processes and files.
-const USERS: u32 = 60_000;
-const USERS_LEN: u32 = 1_000;
-
-impl Programs {
-    /// `None` if this node runs none.
-    fn of(config: &NodeConfig) -> Result<Option<Self>, Error> {
-        let Some(python) = config.python.clone() else { return Ok(None) };
-        let wrong = |why: String| {
-            let python = python.display();
-            Error::Usage(format!(
-                "node.python = \"{python}\": {why}, expected an interpreter of Python 3"
-            ))
-        };
-        let (own, is_root) = (geteuid().as_raw(), geteuid().is_root());
-        let user = config.user.or(is_root.then_some(USERS)).filter(|user| *user != own);
-        if let Some(user) = user.filter(|_| !is_root) {
-            return Err(Error::Usage(format!(
-                "node.user = {user}: only root can start programs as another user, expected {own} or nothing"
-            )));
-        }
-        let mut asked = Command::new(&python);
-        asked.args(["-c", VERSIONS]).current_dir("/");
-        // What the node can read its programs may not.
-        if let Some(user) = user {
-            asked.uid(user).gid(user);
-        }
-        let asked = asked.output().map_err(|error| wrong(error.to_string()))?;
-        if !asked.status.success() {
-            return Err(wrong(String::from_utf8_lossy(&asked.stderr).trim().to_owned()));
-        }
-        if user.is_none() {
-            tracing::warn!(
-                "programs of users run as the node's own user and can read the cluster's secret"
-            );
-        }
-        let found = String::from_utf8_lossy(&asked.stdout).into_owned();
-        Ok(Some(Self { python, user, found }))
-    }
-
-    /// The user that runs the programs of a study.
-    fn user_of(&self, creation: &Creation) -> Option<u32> {
-        let [first, second, ..] = creation.fingerprint.0;
-        Some(self.user? + u32::from(u16::from_le_bytes([first, second])) % USERS_LEN)
-    }
-}

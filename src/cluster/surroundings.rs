@@ -75,6 +75,8 @@ mod tests {
             memory: 0,
             programs: None,
             web: None,
+            cpus: None,
+            gpus: None,
         }
     }
 

@@ -79,6 +79,7 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
         Record::StudyPaused { cause } => {
             json!({"event": "study_paused", "cause": pause_words(cause)})
         }
+        Record::TrialRetried { trial } => json!({"event": "trial_retried", "trial": trial.0}),
         Record::StudyResumed => json!({"event": "study_resumed"}),
         Record::StudyEnded { cause } => {
             let cause = match cause {
@@ -87,6 +88,7 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
                 Conclusion::ComputeSpent => "compute",
                 Conclusion::TargetReached => "target",
                 Conclusion::Cancelled => "cancelled",
+                Conclusion::Misread => "misread",
             };
             json!({"event": "study_ended", "cause": cause})
         }
@@ -128,6 +130,9 @@ fn detail(end: &End) -> Option<String> {
 pub(crate) fn pause_words(cause: &Pause) -> String {
     match cause {
         Pause::Requested => "requested".to_owned(),
-        Pause::StorageFull(why) | Pause::StorageBroken(why) | Pause::DataLost(why) => why.clone(),
+        Pause::StorageFull(why)
+        | Pause::StorageBroken(why)
+        | Pause::DataLost(why)
+        | Pause::CodeChanged(why) => why.clone(),
     }
 }

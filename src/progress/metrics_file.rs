@@ -3,6 +3,7 @@
 use super::Progress;
 use crate::error::Error;
 use crate::run_folder::RunFolder;
+use crate::sheet::Sheet;
 use std::fs::File;
 use std::io::Write;
 use wallaby_core::record::{Entry, Record};
@@ -42,7 +43,9 @@ impl Progress for MetricsFile {
 /// The whole file.
 pub(crate) fn metrics_csv(study: &Study, metrics: &[&str]) -> String {
     let names = columns(metrics);
-    let mut text = format!("trial,epoch,{}\n", names.join(","));
+    let columns = ["trial", "epoch"].map(str::to_owned).into_iter().chain(names.clone()).collect();
+    let mut text =
+        String::from_utf8_lossy(&Sheet { columns, rows: Vec::new() }.to_csv()).into_owned();
     for trial in &study.trials {
         text.extend(trial.results.iter().map(|result| line(trial, result, &names)));
     }

@@ -8,6 +8,17 @@ use wallaby_core::unit::Failure;
 /// A line for a failure, a roll-back, or a trial that ends early; none for anything else.
 pub(crate) fn news(study: &Study, entry: &Entry) -> Option<String> {
     match &entry.record {
+        Record::UnitCommitted(commit) => {
+            let mut warnings = commit.output.program.as_ref()?.warnings.iter();
+            let first = warnings
+                .find(|it| study.warnings.get(*it).is_some_and(|trials| trials.len() == 1))?;
+            Some(format!("{}: warning: {first}", commit.unit.trial))
+        }
+        // The closing lines quote it in full.
+        Record::UnitFailed { unit, failure: Failure::Misread(_), .. } => {
+            Some(format!("{unit}: its output is ambiguous"))
+        }
+        Record::TrialEnded { end: End::Failed(Failure::Misread(_)), .. } => None,
         Record::UnitFailed { unit, failure, .. } => Some(format!("{unit}: {failure}")),
         Record::TrialRolledBack { trial, epoch, visited } => {
             let from = if (*epoch, *visited) == (Epoch(1), 0) {

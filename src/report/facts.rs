@@ -71,6 +71,7 @@ fn state(phase: &Phase) -> String {
         Phase::Ended(Conclusion::ComputeSpent) => "ended by the compute budget".to_owned(),
         Phase::Ended(Conclusion::TargetReached) => "ended at its target".to_owned(),
         Phase::Ended(Conclusion::Cancelled) => "cancelled".to_owned(),
+        Phase::Ended(Conclusion::Misread) => "stopped by ambiguous output".to_owned(),
     }
 }
 

@@ -99,7 +99,13 @@ fn best_so_far(study: &Study, past: &Past) -> Vec<(u64, Option<f64>)> {
         study.trials.iter().flat_map(|trial| trial.results.iter().map(move |it| (trial, it)));
     let told = results.filter_map(|(trial, result)| {
         let at = past.validated.get(&(trial.id, result.epoch))?;
-        Some((*at, *result.metrics.get(&objective.metric)?))
+        let value = match study.creation.spec.ranking {
+            None => *result.metrics.get(&objective.metric)?,
+            Some(_) => {
+                trial.best.filter(|best| best.epoch == result.epoch && !best.is_provisional)?.value
+            }
+        };
+        Some((*at, value))
     });
     let mut told: Vec<_> = told.filter(|(_, value)| value.is_finite()).collect();
     told.sort_by_key(|(at, _)| *at);

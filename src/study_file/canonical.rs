@@ -4,7 +4,7 @@
 use super::StudyFile;
 use super::domains::SCALES;
 use super::field::word_for;
-use super::objective_section::{DIRECTIONS, ObjectiveSection};
+use super::objective_section::{DIRECTIONS, RANKINGS};
 use super::policy_section;
 use super::run_section::{DEVICES, ORDERS};
 use super::search_section::{INPUTS, SAMPLERS};
@@ -58,6 +58,10 @@ struct Study<'a> {
     objective: Objective,
     budget: Budget,
     run: Run,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    resources: Map<String, Json>,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    code: Map<String, Json>,
 }
 
 #[derive(Serialize)]
@@ -128,6 +132,12 @@ struct Objective {
     direction: Vec<&'static str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     limits: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    epoch: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keep: Option<u32>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pattern: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -143,6 +153,10 @@ struct Budget {
     target: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stall: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trial_timeout: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    grace_period: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -171,12 +185,16 @@ impl<'a> Study<'a> {
         let fixed = fixed.filter(|(name, value)| !follows(name, value));
         let parameters = fixed.map(|(name, value)| (name.as_str(), json::value(value)));
         let seconds = |seconds: u64| format!("{seconds}s");
+        let program = file.program.as_ref();
+        let [resources, code] = program.map(|it| it.canonical()).unwrap_or_default();
         Self {
+            resources,
+            code,
             study: Name { name: &file.name, seed: file.seed },
             data: file.data.canonical(),
             model: parameters.collect(),
             search: Search::of(&file.search, &file.known, file.budget.epochs),
-            objective: Objective::of(&file.objective),
+            objective: Objective::of(file),
             budget: Budget {
                 trials: file.budget.trials,
                 epochs: file.budget.epochs,
@@ -184,6 +202,8 @@ impl<'a> Study<'a> {
                 compute: file.budget.compute_seconds.map(seconds),
                 target: file.budget.target,
                 stall: Some(seconds(file.budget.stall_seconds.into())),
+                trial_timeout: file.budget.trial_timeout_seconds.map(seconds),
+                grace_period: program.and_then(|it| Some(seconds(it.spec.grace_seconds?.into()))),
             },
             run: Run {
                 slots: file.run.slots,
@@ -243,17 +263,25 @@ fn texts(constraints: &[Constraint]) -> Vec<String> {
 }
 
 impl Objective {
-    fn of(section: &ObjectiveSection) -> Self {
+    fn of(file: &StudyFile) -> Self {
+        let section = &file.objective;
         let directions = section.directions.iter().map(|way| word_for(DIRECTIONS, way));
         Self {
             metric: section.metrics.clone(),
             direction: directions.collect(),
             limits: texts(&section.limits),
+            epoch: section.epoch.map(|it| word_for(RANKINGS, &it)),
+            keep: section.keep,
+            pattern: file.program.iter().flat_map(|it| it.spec.patterns.clone()).collect(),
         }
     }
 
     fn is_empty(&self) -> bool {
-        self.metric.is_empty() && self.direction.is_empty() && self.limits.is_empty()
+        self.metric.is_empty()
+            && self.direction.is_empty()
+            && self.limits.is_empty()
+            && self.epoch.is_none()
+            && self.keep.is_none()
     }
 }
 

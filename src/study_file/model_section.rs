@@ -258,7 +258,7 @@ fn word_hint(accepts: &Accepts, field: &Field<'_>) -> Option<String> {
     }
 }
 
-/// `None` for what no parameter takes: a table, a date, a null, a number past 64 bits.
+/// `None` for what no parameter takes: a table, a date, a number past 64 bits.
 pub(super) fn value_of(node: &Node) -> Option<Value> {
     match &node.content {
         Content::Bool(flag) => Some(Value::Bool(*flag)),
@@ -266,7 +266,9 @@ pub(super) fn value_of(node: &Node) -> Option<Value> {
         Content::Float(number) => Some(Value::Float(*number)),
         Content::Text(text) => Some(Value::Text(text.clone())),
         Content::List(items) => items.iter().map(value_of).collect::<Option<_>>().map(Value::List),
-        Content::Foreign(_) | Content::Table(_) => None,
+        Content::Foreign(text) => (text == "null").then_some(Value::Null),
+        // TOML has no null.
+        Content::Table(_) => (node.content.to_string() == "{ none = true }").then_some(Value::Null),
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) enum Content {
     Int(i128),
     Float(f64),
     Text(String),
-    /// A date of TOML or a `null` of JSON, as written: no key accepts it.
+    /// A date of TOML or a `null` of JSON, as written.
     Foreign(String),
     List(Vec<Node>),
     Table(Table),

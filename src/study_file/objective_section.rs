@@ -7,12 +7,18 @@ use super::node::{Origin, Table};
 use super::report::Report;
 use super::section::Section;
 use wallaby_core::constraint::Constraint;
-use wallaby_core::spec::{Direction, OBJECTIVES_MAX, Objective};
+use wallaby_core::spec::{Direction, OBJECTIVES_MAX, Objective, Ranking};
 use wallaby_data::{METRICS, Problem, Task, TaskKind};
 
 /// The words for directions.
 pub(super) const DIRECTIONS: &Words<Direction> =
     &[("maximize", Direction::Maximize), ("minimize", Direction::Minimize)];
+
+/// The values of `objective.epoch`.
+pub(super) const RANKINGS: &Words<Option<Ranking>> =
+    &[("best", None), ("last", Some(Ranking::Last))];
+
+const KEEP_MAX: u32 = 1000;
 
 /// All metrics of all tasks, and other names that people know them by.
 fn words() -> Vec<(&'static str, &'static str)> {
@@ -32,6 +38,9 @@ pub struct ObjectiveSection {
     pub directions: Vec<Direction>,
     /// What the metrics of a usable model satisfy.
     pub limits: Vec<Constraint>,
+    /// The ranking, if it is stated.
+    pub(crate) epoch: Option<Option<Ranking>>,
+    pub(super) keep: Option<u32>,
     /// Whether the model may report metrics of its own.
     pub(super) is_open: bool,
     /// Where the metrics and the limits stand, for mistakes found after the data has been read.
@@ -84,8 +93,13 @@ impl ObjectiveSection {
 
 /// Which way a metric is better, if its name tells: with or without what it is measured on.
 pub(crate) fn usual_direction(metric: &str) -> Option<Direction> {
-    let parts = ["val_", "valid_", "validation_", "eval_", "test_"];
-    let name = parts.iter().find_map(|part| metric.strip_prefix(part)).unwrap_or(metric);
+    let metric = metric.to_lowercase().replace([' ', '/', '-'], "_");
+    let parts = ["val_", "valid_", "validation_", "eval_", "test_", "dev_", "train_", "training_"];
+    let name = match parts.iter().find_map(|part| metric.strip_prefix(part)).unwrap_or(&metric) {
+        "acc" => "accuracy",
+        name if name.ends_with("loss") && !name.contains("neg") => "loss",
+        name => name,
+    };
     let known = METRICS.iter().find(|known| known.name == name)?;
     Some(if known.more_is_better { Direction::Maximize } else { Direction::Minimize })
 }
@@ -117,7 +131,9 @@ pub(super) fn check(
     let known: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
     let known = if is_program || is_open { None } else { Some(known.as_slice()) };
     let limits = limits.map_or_else(Vec::new, |it| constraints::check(&it, known, report));
-    let objective = ObjectiveSection { metrics, directions, limits, is_open, origins };
+    let epoch = section.get("epoch").and_then(|field| field.word(RANKINGS, report));
+    let keep = section.get("keep").and_then(|field| field.whole(1..=KEEP_MAX, report));
+    let objective = ObjectiveSection { metrics, directions, limits, epoch, keep, is_open, origins };
     check_lengths(&objective, metric.as_ref(), direction.as_ref(), report);
     if is_program {
         section.require("metric", expected, report);

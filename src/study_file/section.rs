@@ -115,6 +115,18 @@ pub const SECTIONS: Sections = &[
             ),
             ("direction", "What is better; if absent, this follows from the metric"),
             ("limits", "Comparisons that the metrics of a usable model satisfy"),
+            (
+                "epoch",
+                "Which epoch ranks a trial; default: a function's return value, else the best epoch",
+            ),
+            (
+                "pattern",
+                "Reads a command's metric from the first group of a regular expression; a list has one per metric",
+            ),
+            (
+                "keep",
+                "How many top trials keep their best checkpoint; default: 3 for your own code, else 1",
+            ),
         ],
     ),
     (
@@ -130,6 +142,33 @@ pub const SECTIONS: Sections = &[
             ("compute", "The same, for the time that all units took together"),
             ("target", "The study ends when a trial reaches this value of the metric"),
             ("stall", "How long a unit may make no progress before it is given up, at most a day"),
+            ("trial_timeout", "A trial fails once it has trained for this long; default: no limit"),
+            (
+                "grace_period",
+                "The time between SIGTERM and SIGKILL for a command or function; default: 10s",
+            ),
+        ],
+    ),
+    (
+        "resources",
+        &[
+            (
+                "gpus",
+                "GPUs per trial of your own code; default: 1 if there are any, or an equal share of explicit slots",
+            ),
+            ("cpus", "CPU cores reserved per trial, and its number of threads"),
+            ("memory", "Memory reserved per trial"),
+        ],
+    ),
+    (
+        "code",
+        &[
+            ("include", "Files to send and track besides the defaults"),
+            ("exclude", "Files never to send or track"),
+            (
+                "snapshot",
+                "Run locally from a copy of the project, as on a cluster, so that it can be edited meanwhile",
+            ),
         ],
     ),
     (

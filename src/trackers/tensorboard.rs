@@ -30,7 +30,7 @@ fn kind_of(value: &Value) -> u64 {
     match value {
         Value::Bool(_) => FLAG,
         Value::Int(_) | Value::Float(_) => NUMBER,
-        Value::Text(_) | Value::List(_) => TEXT,
+        Value::Text(_) | Value::List(_) | Value::Null => TEXT,
     }
 }
 

@@ -2,9 +2,9 @@
 
 use crate::CheckpointError;
 use crate::checkpoint::weights_only;
-use crate::program::Kept;
 use crate::trees::for_xgboost;
 use std::collections::BTreeMap;
+use wallaby_programs::checkpoint::Checkpoint;
 
 /// A model for other programs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Exported {
 
 /// The files that a program of the user's has kept, by their path; none for other models.
 pub fn kept_files(state: &[u8]) -> BTreeMap<String, Vec<u8>> {
-    Kept::decode(state).map_or_else(|_| BTreeMap::new(), |kept| kept.files)
+    Checkpoint::decode(state).map(Checkpoint::into_epoch_files).unwrap_or_default()
 }
 
 /// The model of a state: networks as safetensors, trees as a model of XGBoost in JSON, and anything else

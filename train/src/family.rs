@@ -5,6 +5,7 @@ use crate::{Device, DeviceKind, Hosting, Progress, UnitError};
 use std::collections::BTreeMap;
 use wallaby_core::ids::Digest;
 use wallaby_core::parameter::{Parameter, complete};
+use wallaby_core::program::ProgramOutput;
 use wallaby_core::seed::Seed;
 use wallaby_core::value::Config;
 use wallaby_data::{PartitionRows, Problem};
@@ -82,6 +83,19 @@ pub trait Family: Send + Sync {
     /// # Errors
     /// See [`UnitError`]. A panic is for the caller to catch.
     fn train(&self, unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError>;
+
+    /// [`Family::train`], with what the scheduler must know about a user's process.
+    ///
+    /// # Errors
+    /// See [`UnitError`].
+    #[doc(hidden)]
+    fn train_with_output(
+        &self,
+        unit: &Unit<'_>,
+        partition: &dyn PartitionRows,
+    ) -> Result<(Trained, Option<ProgramOutput>), UnitError> {
+        Ok((self.train(unit, partition)?, None))
+    }
 
     /// The metrics of the state over the partition, in its units; the state does not change.
     ///

@@ -66,7 +66,7 @@ impl Registry {
         self
     }
 
-    /// The same with programs of its own, whose processes end with it.
+    /// The same with fresh program families, which check each class again.
     pub fn with_own_programs(mut self) -> Self {
         self.0.extend(programs().map(|family| (family.name(), family)));
         self

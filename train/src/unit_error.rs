@@ -75,6 +75,9 @@ pub enum UnitError {
         /// How it ended, and its last words.
         reason: String,
     },
+    /// Any other failure of a user's program.
+    #[error(transparent)]
+    Hosted(wallaby_programs::Error),
     /// The user's program says nothing of what the study asks for.
     #[error("the program has ended and not reported {metric}; it has reported: {printed}")]
     NoReport {
@@ -95,5 +98,18 @@ impl UnitError {
     /// A failure reported by the device.
     pub(crate) fn device(error: impl ToString) -> Self {
         Self::Device { reason: error.to_string() }
+    }
+}
+
+impl From<wallaby_programs::Error> for UnitError {
+    fn from(error: wallaby_programs::Error) -> Self {
+        use wallaby_programs::Error;
+        match error {
+            Error::Interrupted(reason) => Self::Program { reason },
+            Error::Failed(reason) => Self::ProgramError { reason },
+            Error::BadCheckpoint(why) => CheckpointError::Unreadable(why).into(),
+            Error::Stopped => Self::Stopped,
+            error => Self::Hosted(error),
+        }
     }
 }

@@ -60,6 +60,7 @@ pub(crate) fn router(context: ApiContext) -> Router {
         .route("/v1/studies/{name}/label", put(labels::label))
         .route("/v1/studies/{name}/told", put(labels::told))
         .route("/v1/studies/{name}/budget", put(studies::extend))
+        .route("/v1/studies/{name}/retry", put(studies::retry))
         .route("/v1/studies/{name}/trials", post(studies::enqueue))
         .route("/v1/studies/{name}/{command}", post(studies::command))
         .route_layer(from_fn_with_state(context.clone(), proxy::by_leader));

@@ -220,6 +220,10 @@ pub struct NodeInfo {
     pub memory: u64,
     /// What programs of users find there; `None` if it runs none.
     pub programs: Option<String>,
+    /// The GPUs that programs can use there.
+    pub gpus: Option<u64>,
+    /// The CPU cores that programs can use there.
+    pub cpus: Option<u64>,
     /// Where browsers find its pages: the beginning of an address, whose port may be a range of which
     /// one is it. `None` if it has none.
     pub web: Option<String>,
@@ -324,6 +328,12 @@ pub struct StudyInfo {
     pub priority: u32,
     /// Trials that have ended.
     pub trials_done: u64,
+    /// Those of them that have failed.
+    #[serde(default)]
+    pub trials_failed: u64,
+    /// The failed trials by error, most frequent first.
+    #[serde(default)]
+    pub failures: Vec<FailureGroup>,
     /// The most trials there will be.
     pub trials_max: u64,
     /// Units that are committed, validations included.
@@ -360,6 +370,25 @@ pub struct StudyInfo {
     pub created_at: u64,
     /// How many records it has.
     pub records: u64,
+}
+
+/// Trials that have failed with the same error.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FailureGroup {
+    /// The error of the first; numbers may differ in the others.
+    pub error: String,
+    /// Their numbers.
+    pub trials: Vec<u32>,
+}
+
+impl FailureGroup {
+    /// The groups of a study, largest first.
+    pub fn all_of(study: &wallaby_core::study::Study) -> Vec<Self> {
+        let groups = study.failures().into_iter();
+        groups
+            .map(|(error, trials)| Self { error, trials: trials.iter().map(|id| id.0).collect() })
+            .collect()
+    }
 }
 
 /// Why a study gets no further.

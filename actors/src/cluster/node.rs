@@ -36,6 +36,7 @@ use tokio::sync::{mpsc, watch};
 use wallaby_core::cluster::node::{About, NodeEvent};
 use wallaby_core::cluster::{ClusterId, Life};
 use wallaby_core::ids::{Digest, NodeId};
+use wallaby_core::resources::Capacity;
 use wallaby_links::gossip::GossipError;
 use wallaby_links::port::{Port, PortError};
 use wallaby_links::secret::Secret;
@@ -89,6 +90,8 @@ pub struct ClusterNodeArgs {
     pub version: String,
     /// Makes what the units of a study work with.
     pub make_bench: Arc<MakeBench>,
+    /// What it offers to users' programs; `None` if it runs none.
+    pub capacity: Option<Capacity>,
     /// What programs of users find here, such as `Python 3.11.2, torch 2.9.0`; `None` if it runs none.
     pub programs: Option<String>,
     /// Where browsers find its pages; `None` if it has none.
@@ -414,6 +417,7 @@ async fn supervise(
         life: Life::new(&folder.me().name, boot),
         slots: args.slots,
         numerics: args.numerics,
+        capacity: args.capacity,
         blobs_a_letter: BLOBS_A_LETTER,
     };
     let supervisor_args = SupervisorArgs {

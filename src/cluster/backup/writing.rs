@@ -89,7 +89,7 @@ fn wanted(told: &Told, checkpoints: bool) -> BTreeSet<Digest> {
         // Older ones may be gone already: nobody needs them as long as the newest is there.
         let under_way = study.trials.iter().filter(|trial| checkpoints && trial.end.is_none());
         let newest = under_way.filter_map(|trial| Some(trial.newest()?.state));
-        data.chain(best).chain(newest).collect()
+        data.chain(best).chain(study.top_states()).chain(newest).collect()
     };
     told.catalog.studies().flat_map(|(_, listed)| of_study(&listed.study)).collect()
 }

@@ -18,6 +18,7 @@ use wallaby_actors::cluster::api_types::{
 use wallaby_core::cluster::label::LabelChange;
 use wallaby_core::encoding::{Versioned, encode};
 use wallaby_core::ids::Digest;
+use wallaby_core::ids::TrialId;
 use wallaby_core::record::{Creation, Entry};
 use wallaby_core::spec::Budget;
 use wallaby_core::value::Config;
@@ -197,6 +198,14 @@ impl Client {
     /// No answer, no such study, one that was cancelled, or a budget that it cannot have.
     pub(crate) async fn extend(&self, name: &str, budget: &Budget) -> Result<(), ClusterError> {
         self.set(name, "/budget", budget).await
+    }
+
+    /// Runs failed trials again.
+    ///
+    /// # Errors
+    /// No response, no such study, or one that was cancelled.
+    pub(crate) async fn retry(&self, name: &str, trials: &[TrialId]) -> Result<(), ClusterError> {
+        self.set(name, "/retry", &trials).await
     }
 
     /// Has a study try a configuration next.

@@ -11,8 +11,13 @@ use wallaby_core::value::Config;
 fn creation() -> Creation {
     let blob = Blob { digest: Digest([0; 32]), rows: 10, bytes: 100 };
     let spec = Spec::new("test", Space::default(), 4, 2);
-    let manifest =
-        Manifest { partitions: vec![blob], validation: blob, test: None, problem: String::new() };
+    let manifest = Manifest {
+        partitions: vec![blob],
+        validation: blob,
+        test: None,
+        problem: String::new(),
+        code: None,
+    };
     Creation { spec, manifest, document: String::new(), fingerprint: Digest([0; 32]), stated: None }
 }
 
@@ -28,7 +33,7 @@ const SLOT: SlotId = SlotId { node: NodeId(1), index: 0 };
 
 fn committed(unit: Unit, loss: f64) -> Record {
     let metrics = Metrics::from([("loss".to_owned(), loss), ("rows".to_owned(), 10.0)]);
-    let output = Output { state: Digest([1; 32]), bytes: 5, metrics, millis: 100 };
+    let output = Output { state: Digest([1; 32]), bytes: 5, metrics, millis: 100, program: None };
     Record::UnitCommitted(Commit { unit, fence: fence(), slot: SLOT, started: Moment(0), output })
 }
 

@@ -18,7 +18,13 @@ fn running(slot: u32, trial: u32, step: Step, seconds: u64) -> Running {
 
 /// A study in the middle: trial 7 is in its first unit, slot 2 has nothing to do.
 fn board(slots: u32) -> Board {
-    let best = Best { epoch: Epoch(2), value: 0.98612, loss: 0.1, state: Digest([0; 32]) };
+    let best = Best {
+        epoch: Epoch(2),
+        value: 0.98612,
+        loss: 0.1,
+        state: Digest([0; 32]),
+        is_provisional: false,
+    };
     let last = |loss, rows_per_second| LastUnit { loss, rows_per_second };
     Board {
         metric: "accuracy".to_owned(),

@@ -1,35 +1,27 @@
 //! The family `python`, the user's own class, such as a network in PyTorch, and the family `worker`, a program
 //! in any language. Both are trained partition by partition like any other model.
 
-use super::parent::Parents;
-use super::running::code_folder;
-use super::worker::{Code, Worker};
-use super::{FOLDER, PLACE};
+use super::{FOLDER, PLACE, with_job};
 use crate::family::{Family, Metrics, Trained, Unit};
 use crate::settings::Settings;
 use crate::{UnitError, loss, metrics};
+use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use wallaby_core::parameter::{Accepts, Parameter};
-use wallaby_data::{PartitionRows, Problem, Task};
+use wallaby_data::{Partition, PartitionRows, Problem, Task};
+use wallaby_programs::worker::{self, Order};
 
 const CLASS: &str = "The file and the name of a class in Python, such as `train.py:Digits`.";
 const COMMAND: &str = "The command that starts a program which does units, see docs/worker.md.";
 const OTHERS: &str = "Whatever else it wants to know.";
 
-/// Code, and the folder in which it lies.
-type Loaded = (Code, PathBuf);
-
 /// A family whose models are trained by processes of the user's.
 #[derive(Debug)]
 pub struct Workers {
     name: &'static str,
-    parents: Parents,
-    /// Those that wait for their next unit, with what they have loaded.
-    idle: Mutex<Vec<(Loaded, Worker)>>,
     /// Code whose states are known to be whole.
-    whole: Mutex<BTreeSet<(String, PathBuf)>>,
+    whole: Mutex<BTreeSet<(String, String)>>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -48,7 +40,7 @@ impl Workers {
     }
 
     fn named(name: &'static str) -> Self {
-        Self { name, parents: Parents::default(), idle: Mutex::default(), whole: Mutex::default() }
+        Self { name, whole: Mutex::default() }
     }
 
     /// The parameter that names the code.
@@ -63,29 +55,30 @@ impl Workers {
         unit: &Unit<'_>,
         partition: &dyn PartitionRows,
     ) -> Result<(Metrics, Option<Vec<u8>>), UnitError> {
-        let text = Settings(unit.config).word(self.key())?.to_owned();
-        let folder = code_folder(unit)?;
-        let code = match self.name {
-            "python" => Code::Class(text.clone()),
-            _ => Code::Command(text.clone()),
-        };
-        let loaded = (code, folder.clone());
-        let found = {
-            let mut idle = locked(&self.idle);
-            let at = idle.iter().position(|(other, _)| *other == loaded);
-            at.map(|at| idle.swap_remove(at).1)
-        };
-        let mut worker = match found {
-            Some(worker) => worker,
-            None => Worker::start(&loaded.0, &self.parents, unit)?,
-        };
-        let key = (text, folder);
+        let settings = Settings(unit.config);
+        let key = (settings.word(self.key())?.to_owned(), settings.word(FOLDER)?.to_owned());
         let check = what == "train" && unit.state.is_none() && !locked(&self.whole).contains(&key);
-        let done = worker.work(what, unit, partition, check)?;
+        let rows = match unit.hosting.rows {
+            Some(_) => Vec::new(),
+            None => {
+                gathered(partition)?.to_bytes(unit.problem.inputs.image.map(|image| image.size))
+            }
+        };
+        let order = Order {
+            kind: self.key(),
+            action: what,
+            data: described(unit.problem),
+            unit_seed: unit.unit_seed,
+            state: unit.state,
+            rows: &rows,
+            check,
+            // The heartbeat notices a stop.
+            progress: &|done, all| drop(unit.progress.is_at(done, all)),
+        };
+        let done = with_job(unit, |job| worker::run(job, &order))?;
         if check {
             locked(&self.whole).insert(key);
         }
-        locked(&self.idle).push((loaded, worker));
         Ok(done)
     }
 
@@ -190,4 +183,42 @@ impl Family for Workers {
         loss::to_answers(&mut scores, &unit.problem.task);
         Ok(scores)
     }
+}
+
+/// Rows that are in no file.
+fn gathered(rows: &dyn PartitionRows) -> Result<Partition, UnitError> {
+    let (width, steps, all) = (rows.width(), rows.steps(), (0..rows.rows()).collect::<Vec<_>>());
+    let (mut numbers, mut categories, mut pixels) = (Vec::new(), Vec::new(), Vec::new());
+    rows.numbers(&all, &mut |some| numbers.extend_from_slice(some))?;
+    rows.categories(&all, &mut |some| categories.extend_from_slice(some))?;
+    rows.pixels(&all, &mut |some| pixels.extend_from_slice(some))?;
+    // Each example has its own steps here, also those that examples share.
+    let starts = all.iter().filter(|_| steps > 1).map(|row| (row * steps) as i32).collect();
+    let target = rows.target().clone();
+    Ok(Partition { width, steps, starts, numbers, categories, pixels, target })
+}
+
+/// What the data asks of a model.
+pub fn described(problem: &Problem) -> Json {
+    let inputs = &problem.inputs;
+    let width = inputs.width();
+    let classes: Vec<u32> = inputs.categories.iter().map(|column| column.classes).collect();
+    let image = inputs.image.map(|image| {
+        let size = [image.size.channels, image.size.height, image.size.width];
+        json!({"size": size, "mean": image.mean, "deviation": image.deviation})
+    });
+    let (task, labels) = match &problem.task {
+        Task::Classification { labels } => ("classification", labels.as_slice()),
+        Task::Regression | Task::Own => ("regression", &[][..]),
+    };
+    json!({
+        "inputs": width.numbers + classes.iter().sum::<u32>() as usize + width.pixels,
+        "outputs": problem.outputs(),
+        "task": task,
+        "labels": labels,
+        "numbers": inputs.numbers,
+        "categories": classes,
+        "image": image,
+        "steps": inputs.steps.max(1),
+    })
 }

@@ -83,6 +83,8 @@ fn info(listing: &Listing, leader: Option<NodeId>) -> NodeInfo {
         numerics: text(keys::NUMERICS),
         bytes: listing.number(keys::BYTES).unwrap_or_default(),
         memory: listing.number(keys::MEMORY).unwrap_or_default(),
+        gpus: listing.number(keys::GPUS),
+        cpus: listing.number(keys::CPUS),
         programs: listing.value(keys::PROGRAMS).map(str::to_owned),
         web: listing.value(keys::WEB).map(str::to_owned),
     }

@@ -2,8 +2,8 @@
 //! them from its own history.
 
 use super::super::api_types::{
-    BestInfo, CauseInfo, Created, Holder, PlanAnswer, PlanRequest, PriorityBody, RunningInfo,
-    StudyInfo, StudyPhase, UnitInfo,
+    BestInfo, CauseInfo, Created, FailureGroup, Holder, PlanAnswer, PlanRequest, PriorityBody,
+    RunningInfo, StudyInfo, StudyPhase, UnitInfo,
 };
 use super::answers::Refusal;
 use super::asker::Asker;
@@ -24,7 +24,7 @@ use wallaby_core::cluster::{
 };
 use wallaby_core::encoding::{Format, decode, encode};
 use wallaby_core::engine::{Event, Try};
-use wallaby_core::ids::{Digest, Moment, NodeId, Stamp};
+use wallaby_core::ids::{Digest, Moment, NodeId, Stamp, TrialId};
 use wallaby_core::record::{Conclusion, Creation, Pause};
 use wallaby_core::record::{DecodeError, Entry};
 use wallaby_core::spec::{Budget, Spec, SpecError};
@@ -129,6 +129,7 @@ fn info(id: StudyId, listed: &Listed, volatile: &Volatile) -> StudyInfo {
     let moved = volatile.moved.get(&id).copied().unwrap_or_default();
     let (best, (done, all)) = (study.best(), study.extent());
     let lacking = volatile.lacking.as_ref().and_then(|lacking| lacking.get(&id));
+    let failures = FailureGroup::all_of(study);
     StudyInfo {
         id: u64::from(id.0),
         name: study.creation.spec.name.clone(),
@@ -138,6 +139,8 @@ fn info(id: StudyId, listed: &Listed, volatile: &Volatile) -> StudyInfo {
         causes: causes(id, listed, volatile),
         priority: listed.priority,
         trials_done: study.trials.iter().filter(|trial| trial.end.is_some()).count() as u64,
+        trials_failed: failures.iter().map(|group| group.trials.len() as u64).sum(),
+        failures,
         trials_max: study.trials_max(),
         units_done: study.commits,
         metric: study.creation.spec.objective.metric.clone(),
@@ -160,9 +163,10 @@ fn info(id: StudyId, listed: &Listed, volatile: &Volatile) -> StudyInfo {
 fn pause_words(cause: &Pause) -> String {
     match cause {
         Pause::Requested => "somebody paused it".to_owned(),
-        Pause::StorageFull(words) | Pause::DataLost(words) | Pause::StorageBroken(words) => {
-            words.clone()
-        }
+        Pause::StorageFull(words)
+        | Pause::DataLost(words)
+        | Pause::StorageBroken(words)
+        | Pause::CodeChanged(words) => words.clone(),
     }
 }
 
@@ -173,6 +177,7 @@ fn end_words(cause: Conclusion) -> &'static str {
         Conclusion::ComputeSpent => "the budget of computing time is spent",
         Conclusion::TargetReached => "a trial has reached the target",
         Conclusion::Cancelled => "somebody cancelled it",
+        Conclusion::Misread => "the output of its program is ambiguous",
     }
 }
 
@@ -293,6 +298,9 @@ pub(super) async fn extend(
     body: Bytes,
 ) -> Result<Response, Refusal> {
     let budget: Budget = read_json(&body)?;
+    if budget.trial_timeout_seconds.is_some() {
+        require_format_3(&context, "budget.trial_timeout")?;
+    }
     let study = study_named(&context, &name)?;
     let spec = history(&context)?
         .read(|catalog| Some(catalog.study(study)?.study.creation.spec.clone()))
@@ -315,6 +323,29 @@ pub(super) async fn enqueue(
     let config: Config = decode(&body).map_err(refused)?;
     let study = study_named(&context, &name)?;
     tell(&context, study, Event::ConfigWanted(config), asker, cancelled(&name)).await
+}
+
+pub(super) async fn retry(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+    asker: Asker,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    let trials: Vec<TrialId> = read_json(&body)?;
+    require_format_3(&context, "retry")?;
+    let study = study_named(&context, &name)?;
+    tell(&context, study, Event::RetryWanted(trials), asker, cancelled(&name)).await
+}
+
+/// During a rolling upgrade the journal is written in format 2, which would drop these features.
+fn require_format_3(context: &ApiContext, feature: &str) -> Result<(), Refusal> {
+    if context.directory().record_format() >= Format::V3 {
+        return Ok(());
+    }
+    let error = format!(
+        "{feature} needs this release on every node: finish the upgrade, or remove the old members"
+    );
+    Err(Refusal::new(StatusCode::CONFLICT, error))
 }
 
 fn cancelled(name: &str) -> String {
@@ -412,6 +443,13 @@ pub(super) async fn submit(
     let name = creation.spec.name.clone();
     // Before it is recorded: what no leader can run would end every leader after this one too.
     creation.check().map_err(|error| bad(format!("not a study that can be run: {error}")))?;
+    let spec = &creation.spec;
+    if spec.keep.is_some() || spec.budget.trial_timeout_seconds.is_some() {
+        require_format_3(
+            &context,
+            "a study with a program, objective.epoch, objective.keep or budget.trial_timeout",
+        )?;
+    }
     let priority = checked_priority(submission.priority.unwrap_or(PRIORITY))?;
     let held = find_data(&context, &creation).await?;
     let creation = Box::new(creation);
@@ -465,7 +503,7 @@ async fn find_blob(context: ApiContext, digest: Digest, nodes: Vec<NodeId>) -> O
 
 fn name_taken(name: &str) -> Refusal {
     let error = format!(
-        "there is another study {name:?}: its study file, its seed or its data differs; choose \
+        "there is another study {name:?}: its study file, its seed, its code or its data differs; choose \
          another name with --name"
     );
     Refusal::new(StatusCode::CONFLICT, error)

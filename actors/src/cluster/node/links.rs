@@ -140,6 +140,10 @@ fn gossip(
     if let Some(web) = &args.web {
         values.insert(keys::WEB.to_owned(), web.clone());
     }
+    if let Some(capacity) = args.capacity {
+        values.insert(keys::GPUS.to_owned(), capacity.gpus.to_string());
+        values.insert(keys::CPUS.to_owned(), capacity.cpus.to_string());
+    }
     if let Some(programs) = &args.programs {
         values.insert(keys::PROGRAMS.to_owned(), programs.clone());
     }

@@ -100,6 +100,7 @@ impl Creation {
             validation: blob(self.validation),
             test: None,
             problem: facts(&serde_json::from_str(&self.facts)?, &document["data"]["target"])?,
+            code: None,
         };
         let (document, fingerprint) = (format!("{document:#}"), self.fingerprint);
         Ok(record::Creation { spec, manifest, document, fingerprint, stated: None })

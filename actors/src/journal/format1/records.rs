@@ -129,7 +129,8 @@ impl Entry {
                 New::TrialProposed { trial, config, from: None }
             }
             Record::UnitCommitted(unit, fence, slot, started, (state, bytes, metrics, millis)) => {
-                let (unit, output) = (unit.into(), unit::Output { state, bytes, metrics, millis });
+                let (unit, output) =
+                    (unit.into(), unit::Output { state, bytes, metrics, millis, program: None });
                 New::UnitCommitted(record::Commit { unit, fence, slot, started, output })
             }
             Record::EpochDecided(trial, epoch, decision) => {

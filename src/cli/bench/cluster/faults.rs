@@ -267,8 +267,13 @@ mod tests {
             },
         };
         let done = |trial, started| {
-            let output =
-                Output { state: Digest([0; 32]), bytes: 1, metrics: [].into(), millis: 10 };
+            let output = Output {
+                state: Digest([0; 32]),
+                bytes: 1,
+                metrics: [].into(),
+                millis: 10,
+                program: None,
+            };
             let (unit, fence, slot) = (unit(trial), fence(2), slot(1));
             let commit = Commit { unit, fence, slot, started: Moment(started), output };
             Entry { at: Moment(started + 10), record: Record::UnitCommitted(commit) }

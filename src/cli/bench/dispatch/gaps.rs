@@ -112,7 +112,7 @@ async fn run(
     input.write("study.json", study(slots, unit_millis).as_bytes())?;
     let prepared = prepare_quietly(read_study(&input.join("study.json"), &[], &registry)?)?;
     let run = RunFolder::at(&folder.join("run"));
-    let run = OpenRun::open(run.clone(), run.lock()?, Some(prepared), &registry).await?;
+    let run = OpenRun::open(run.clone(), run.lock()?, Some(prepared), None, &registry).await?;
     let mut node = Node::start(NodeArgs {
         slots,
         numerics: Digest([0; 32]),
@@ -120,6 +120,7 @@ async fn run(
         blobs: Arc::clone(&run.blobs),
         running: run.folder.join("running"),
         make_bench: run.make_bench(),
+        capacity: None,
     })
     .await?;
     let studies = node.studies();

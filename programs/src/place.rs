@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! module/   the package `wallaby`
-//! code/     the code, if the study has brought it along
 //! given/    the state and the rows that the process is to read
 //! files/    what a program keeps from epoch to epoch
 //! made/     the states and scores that a worker writes
@@ -14,8 +13,7 @@
 //! mean harm: no link is followed, and nothing but files is read.
 
 use super::package;
-use super::running::failed;
-use crate::{Hosting, UnitError};
+use crate::{Error, Hosting, interrupted};
 use rustix::fs::{CWD, Dir, FileType, Mode, OFlags, fstat, openat};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -37,34 +35,31 @@ const TEMPORARY_MAX: usize = 60;
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(crate) struct Place {
     folder: TempDir,
     user: Option<u32>,
 }
 
 impl Place {
-    /// A new one, with the code that the study has brought along.
+    /// A new one.
     ///
     /// # Errors
     /// There is no room.
-    pub(super) fn new(hosting: &Hosting) -> Result<Self, UnitError> {
+    pub(crate) fn new(hosting: &Hosting) -> Result<Self, Error> {
         let usual = std::env::temp_dir();
         let is_short = usual.as_os_str().len() <= TEMPORARY_MAX;
         let parent = if is_short { &*usual } else { Path::new("/tmp") };
-        let folder = TempDir::with_prefix_in("wallaby-", parent).map_err(failed)?;
+        let folder = TempDir::with_prefix_in("wallaby-", parent).map_err(interrupted)?;
         let place = Self { folder, user: hosting.user };
-        package::write(place.path()).map_err(failed)?;
+        package::write(place.path()).map_err(interrupted)?;
         for name in OWN.iter().chain(&["given"]) {
-            fs::create_dir(place.join(name)).map_err(failed)?;
-        }
-        for (path, text) in hosting.code.iter().flat_map(|code| code.iter()) {
-            write(&place.join("code").join(path), text.as_bytes()).map_err(failed)?;
+            fs::create_dir(place.join(name)).map_err(interrupted)?;
         }
         Ok(place)
     }
 
     /// The folder itself.
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.folder.path()
     }
 
@@ -73,71 +68,68 @@ impl Place {
     }
 
     /// Where the program keeps files.
-    pub(super) fn files(&self) -> PathBuf {
+    pub(crate) fn files(&self) -> PathBuf {
         self.join("files")
     }
 
     /// Where it writes everything else.
-    pub(super) fn home(&self) -> PathBuf {
+    pub(crate) fn home(&self) -> PathBuf {
         self.join("home")
-    }
-
-    /// The code that the study has brought along, if it has.
-    pub(super) fn code(&self) -> Option<PathBuf> {
-        Some(self.join("code")).filter(|path| path.exists())
     }
 
     /// Puts back what a program has kept earlier. Before it starts.
     ///
     /// # Errors
     /// There is no room.
-    pub(super) fn restore(&self, files: &BTreeMap<String, Vec<u8>>) -> Result<(), UnitError> {
+    pub(crate) fn restore(&self, files: &BTreeMap<String, Vec<u8>>) -> Result<(), Error> {
         let restore = |(path, bytes): (&String, &Vec<u8>)| write(&self.files().join(path), bytes);
-        files.iter().try_for_each(restore).map_err(failed)
+        files.iter().try_for_each(restore).map_err(interrupted)
     }
 
     /// A socket for the process, with its path.
     ///
     /// # Errors
     /// The system refuses.
-    pub(super) fn socket(&self) -> Result<(UnixListener, PathBuf), UnitError> {
+    pub(crate) fn socket(&self) -> Result<(UnixListener, PathBuf), Error> {
         let path = self.join("socket");
-        Ok((UnixListener::bind(&path).map_err(failed)?, path))
+        let listener = UnixListener::bind(&path).map_err(interrupted)?;
+        listener.set_nonblocking(true).map_err(interrupted)?;
+        Ok((listener, path))
     }
 
     /// Lets the user of the process read everything, and write where it may. Nobody else can do either.
     ///
     /// # Errors
     /// The system refuses.
-    pub(super) fn hand_over(&self) -> Result<(), UnitError> {
+    pub(crate) fn hand_over(&self) -> Result<(), Error> {
         let Some(user) = self.user else { return Ok(()) };
         let hand_over = || -> io::Result<()> {
             share(self.path(), None, user)?;
             lchown(self.join("socket"), Some(user), Some(user)).or_else(absent)?;
             OWN.iter().try_for_each(|name| share(&self.join(name), Some(user), user))
         };
-        hand_over().map_err(failed)
+        hand_over().map_err(interrupted)
     }
 
     /// The file in which the process finds something.
     ///
     /// # Errors
     /// There is no room.
-    pub(super) fn give(
+    pub(crate) fn give(
         &self,
         name: &str,
         write: impl FnOnce(&Path) -> io::Result<()>,
-    ) -> Result<PathBuf, UnitError> {
+    ) -> Result<PathBuf, Error> {
         let path = self.join("given").join(name);
         let given = write(&path).and_then(|()| match self.user {
             Some(user) => share(&path, None, user),
             None => Ok(()),
         });
-        given.map_err(failed).map(|()| path)
+        given.map_err(interrupted).map(|()| path)
     }
 
     /// The file that the process is to write next; what was there is gone.
-    pub(super) fn wanted(&self) -> PathBuf {
+    pub(crate) fn wanted(&self) -> PathBuf {
         let path = self.join("made").join("next");
         // Most often there is none.
         let _ = fs::remove_file(&path);
@@ -148,7 +140,7 @@ impl Place {
     ///
     /// # Errors
     /// It is no file, or too large.
-    pub(super) fn made(&self) -> Result<Option<Vec<u8>>, UnitError> {
+    pub(crate) fn made(&self) -> Result<Option<Vec<u8>>, Error> {
         match open(CWD, &self.join("made").join("next")).and_then(|file| read(file, &mut 0)) {
             Ok(Some(bytes)) => Ok(Some(bytes)),
             Ok(None) => Err(refused("what it has made is no file")),
@@ -161,7 +153,7 @@ impl Place {
     ///
     /// # Errors
     /// It cannot be read, or is too much.
-    pub(super) fn kept(&self) -> Result<BTreeMap<String, Vec<u8>>, UnitError> {
+    pub(crate) fn kept(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
         let mut kept = BTreeMap::new();
         let folder = open(CWD, &self.files()).map_err(refused)?;
         collect(folder, "", &mut kept, &mut 0).map_err(refused)?;
@@ -175,29 +167,29 @@ pub fn is_inside(path: &str) -> bool {
 }
 
 /// Of its own making: it would come again.
-fn refused(error: impl ToString) -> UnitError {
-    UnitError::ProgramError { reason: format!("its files cannot be kept: {}", error.to_string()) }
+fn refused(error: impl ToString) -> Error {
+    Error::Failed(format!("its files cannot be kept: {}", error.to_string()))
 }
 
 fn absent(error: io::Error) -> io::Result<()> {
     if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) }
 }
 
-fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::write(path, bytes)
 }
 
 /// Gives something to a group, whose members may read it, and perhaps to a user, who may change it.
-fn share(path: &Path, owner: Option<u32>, group: u32) -> io::Result<()> {
-    let kind = fs::symlink_metadata(path)?.file_type();
+pub(crate) fn share(path: &Path, owner: Option<u32>, group: u32) -> io::Result<()> {
+    let kind = fs::symlink_metadata(path)?;
     if kind.is_dir() {
         for entry in fs::read_dir(path)? {
             share(&entry?.path(), owner, group)?;
         }
     }
     lchown(path, owner, Some(group))?;
-    match kind.is_dir() {
+    match kind.is_dir() || kind.is_file() && kind.permissions().mode() & 0o100 != 0 {
         true => fs::set_permissions(path, Permissions::from_mode(0o750)),
         false if kind.is_file() => fs::set_permissions(path, Permissions::from_mode(0o640)),
         false => Ok(()),
@@ -220,7 +212,7 @@ fn read(file: OwnedFd, bytes: &mut u64) -> io::Result<Option<Vec<u8>>> {
     file.take(KEPT_BYTES_MAX + 1 - *bytes).read_to_end(&mut content)?;
     *bytes += content.len() as u64;
     if *bytes > KEPT_BYTES_MAX {
-        return Err(io::Error::other("they have more than 2 GiB"));
+        return Err(io::Error::other("they exceed 2 GiB; keep only the newest checkpoint there"));
     }
     Ok(Some(content))
 }

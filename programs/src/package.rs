@@ -6,21 +6,28 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-const FILES: [(&str, &str); 9] = [
-    ("__init__.py", include_str!("../../../python/wallaby/__init__.py")),
-    ("loop.py", include_str!("../../../python/wallaby/loop.py")),
-    ("models.py", include_str!("../../../python/wallaby/models.py")),
-    ("process.py", include_str!("../../../python/wallaby/process.py")),
-    ("programs.py", include_str!("../../../python/wallaby/programs.py")),
-    ("progress.py", include_str!("../../../python/wallaby/progress.py")),
-    ("source.py", include_str!("../../../python/wallaby/source.py")),
-    ("study.py", include_str!("../../../python/wallaby/study.py")),
-    ("worker.py", include_str!("../../../python/wallaby/worker.py")),
+macro_rules! embedded {
+    ($($name:literal),*) => { &[$(($name, include_str!(concat!("../../python/wallaby/", $name)))),*] };
+}
+
+const FILES: &[(&str, &str)] = embedded![
+    "__init__.py",
+    "identity.py",
+    "lightning.py",
+    "loop.py",
+    "models.py",
+    "process.py",
+    "programs.py",
+    "progress.py",
+    "source.py",
+    "study.py",
+    "transformers.py",
+    "worker.py"
 ];
 
 /// The interpreter: that of the node, that which `WALLABY_PYTHON` names, that of the environment in which this
 /// program was installed, or the first that is found.
-pub(super) fn interpreter(hosting: &Hosting) -> OsString {
+pub(crate) fn interpreter(hosting: &Hosting) -> OsString {
     let beside = || {
         let program = std::env::current_exe().ok()?;
         let environment = program.parent()?.parent()?.join("pyvenv.cfg");
@@ -33,7 +40,7 @@ pub(super) fn interpreter(hosting: &Hosting) -> OsString {
 }
 
 /// The folder with the package, in a folder of a process.
-pub(super) fn place(folder: &Path) -> PathBuf {
+pub(crate) fn place(folder: &Path) -> PathBuf {
     folder.join("module")
 }
 
@@ -41,13 +48,13 @@ pub(super) fn place(folder: &Path) -> PathBuf {
 ///
 /// # Errors
 /// There is no room.
-pub(super) fn write(folder: &Path) -> io::Result<()> {
+pub(crate) fn write(folder: &Path) -> io::Result<()> {
     let package = place(folder).join("wallaby");
     fs::create_dir_all(&package)?;
     FILES.iter().try_for_each(|(name, text)| fs::write(package.join(name), text))
 }
 
 /// The script in the package that runs scripts of users.
-pub(super) fn worker(folder: &Path) -> PathBuf {
+pub(crate) fn worker(folder: &Path) -> PathBuf {
     place(folder).join("wallaby/worker.py")
 }

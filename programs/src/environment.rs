@@ -1,0 +1,112 @@
+//! The environment variables of users' processes.
+
+use crate::job::seed_number;
+use crate::machine::Lease;
+use crate::place::Place;
+use crate::{Hosting, Job, package};
+use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsString;
+use std::path::Path;
+
+pub(crate) type Variables = BTreeMap<OsString, OsString>;
+
+/// Inherited by everything that a program starts, so that strays can be found.
+pub(crate) const MARK: &str = "WALLABY_PROCESS";
+
+/// What submitted code always inherits from the node.
+const ALWAYS_PASSED: [&str; 15] = [
+    "PATH",
+    "LANG",
+    "LC_*",
+    "TZ",
+    "LD_LIBRARY_PATH",
+    "PYTHONPATH",
+    "CUDA_VISIBLE_DEVICES",
+    "HIP_VISIBLE_DEVICES",
+    "ROCR_VISIBLE_DEVICES",
+    "CUDA_DEVICE_ORDER",
+    "CUDA_HOME",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "REQUESTS_CA_BUNDLE",
+    "CURL_CA_BUNDLE",
+];
+
+/// What does not depend on the trial. `threads` overrides the trial's share of the cores.
+pub(crate) fn base(hosting: &Hosting, place: &Place, threads: Option<u32>) -> Variables {
+    let mut all: Variables = env::vars_os().collect();
+    if hosting.is_foreign {
+        restrict(&mut all, hosting, place);
+    }
+    prepend(&mut all, "PYTHONPATH", &package::place(place.path()));
+    all.insert("PYTHONUNBUFFERED".into(), "1".into());
+    all.insert(MARK.into(), place.path().into());
+    all.entry("USER".into()).or_insert("wallaby".into());
+    // Without a terminal, rich wraps metrics at 80 columns.
+    all.entry("COLUMNS".into()).or_insert("240".into());
+    if let Some(stale) = hosting.project.as_ref().and_then(|it| env::join_paths(&it.stale).ok()) {
+        all.extend((!stale.is_empty()).then(|| ("WALLABY_STALE".into(), stale)));
+    }
+    let (capacity, request) = (hosting.machine().capacity(), hosting.request());
+    let share = capacity.cpus.checked_div(hosting.slots.min(capacity.fits(&request, &[])));
+    for name in ["OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"] {
+        if let Some(threads) = request.cpus.or(threads) {
+            all.insert(name.into(), threads.to_string().into());
+        } else if let Some(share) = share {
+            all.entry(name.into()).or_insert(share.max(1).to_string().into());
+        }
+    }
+    all
+}
+
+fn restrict(all: &mut Variables, hosting: &Hosting, place: &Place) {
+    let user = env::var_os("USER").unwrap_or("wallaby".into());
+    let user = hosting.user.map_or(user, |id| format!("wallaby{id}").into());
+    all.retain(|name, _| {
+        let name = name.to_string_lossy();
+        let mut passed = hosting.passed_variables.iter().map(String::as_str).chain(ALWAYS_PASSED);
+        passed.any(|it| it.strip_suffix('*').map_or(it == name, |prefix| name.starts_with(prefix)))
+    });
+    let home = hosting.home.clone().unwrap_or_else(|| place.home());
+    for (name, value) in [
+        ("HOME", home.into()),
+        ("TMPDIR", place.home().into()),
+        ("USER", user.clone()),
+        ("LOGNAME", user),
+    ] {
+        all.entry(name.into()).or_insert(value);
+    }
+    // `python` and `torchrun` in a command are those of the node's virtual environment.
+    let bin = hosting.interpreter.as_deref().and_then(Path::parent).filter(|it| it.is_absolute());
+    if let Some(bin) =
+        bin.filter(|bin| ["../pyvenv.cfg", "../conda-meta"].iter().any(|it| bin.join(it).exists()))
+    {
+        prepend(all, "PATH", bin);
+    }
+}
+
+fn prepend(all: &mut Variables, name: &str, first: &Path) {
+    let paths = all.entry(name.into()).or_default();
+    let rest = std::mem::replace(paths, first.into());
+    if !rest.is_empty() {
+        paths.extend([":".into(), rest]);
+    }
+}
+
+/// What a process is told about its trial.
+pub(crate) fn of_trial(job: &Job<'_>, place: &Place, lease: &Lease) -> Variables {
+    let hosting = job.hosting;
+    let texts = [
+        ("WALLABY_CONFIG", job.hyperparameters().to_string()),
+        ("WALLABY_SEED", seed_number(job.seed).to_string()),
+        ("WALLABY_METRIC", hosting.metrics.first().map_or("objective", String::as_str).to_owned()),
+        ("WALLABY_TRIAL", hosting.trial.to_string()),
+        ("WALLABY_SLOT", hosting.slot.to_string()),
+        ("WALLABY_GPUS", lease.gpus.len().to_string()),
+    ];
+    let texts =
+        texts.into_iter().chain(lease.variables.clone()).map(|(name, it)| (name, it.into()));
+    let paths = [(MARK, place.path().into()), ("WALLABY_FOLDER", place.files().into())];
+    texts.chain(paths).map(|(name, value)| (name.into(), value)).collect()
+}

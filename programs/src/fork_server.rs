@@ -1,0 +1,131 @@
+//! Starts Python code. Where possible it is forked from a process that has imported it already,
+//! which takes a hundredth of the time and shares the memory.
+
+use crate::environment::Variables;
+use crate::place::Place;
+use crate::process::{POLL, Process};
+use crate::{Error, FOLDER, Job, interrupted, locked, package};
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use serde_json::{Value as Json, json};
+use std::io::{self, BufRead, BufReader, IoSlice, PipeWriter, Write};
+use std::mem::MaybeUninit;
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+
+/// The socket of the script or notebook that started Wallaby, if that is to be forked.
+const CALLER: &str = "WALLABY_CALLER";
+
+#[derive(Debug, Default)]
+pub(crate) struct ForkServer {
+    /// `None` before it has started, and after it has died.
+    connection: Mutex<Option<(Option<Process>, BufReader<UnixStream>)>>,
+    is_starting: AtomicBool,
+    is_used: AtomicBool,
+}
+
+/// Starts `code`, such as `train.py:objective`.
+pub(crate) fn start_python(
+    code: &str,
+    job: &Job<'_>,
+    place: Place,
+    threads: Option<u32>,
+    variables: Variables,
+) -> Result<Process, Error> {
+    let (hosting, machine) = (job.hosting, job.hosting.machine());
+    let spawn = |place: Place, variables| {
+        let script = package::worker(place.path()).into();
+        let arguments = [package::interpreter(hosting), "-u".into(), script, code.into()];
+        Process::spawn(&arguments, job, place, threads, variables)
+    };
+    let caller = std::env::var_os(CALLER).filter(|_| !hosting.is_foreign);
+    // Imports may count or initialise the GPUs, so they must see the trial's own.
+    if caller.is_none() && machine.capacity().gpus > 0 {
+        return spawn(place, variables);
+    }
+    let key = (hosting.study(), code.to_owned(), job.text(FOLDER).to_owned());
+    let server = Arc::clone(locked(&machine.fork_servers).entry(key).or_default());
+    server.mark_used(true);
+    server.connect(job, || match caller {
+        Some(socket) => Ok((None, UnixStream::connect(socket).map_err(interrupted)?)),
+        None => {
+            let place = Place::new(hosting)?;
+            let (listener, path) = place.socket()?;
+            let mut process = spawn(place, [("WALLABY_FORKS".into(), path.into())].into())?;
+            let stream = process.accept(&listener, job)?;
+            Ok((Some(process), stream))
+        }
+    })?;
+    Process::fork(server, job, place, &variables)
+}
+
+impl ForkServer {
+    /// Whether it is in use now, or was at the last call.
+    pub(crate) fn mark_used(&self, now: bool) -> bool {
+        self.is_used.swap(now, SeqCst) || now
+    }
+
+    fn connect(
+        &self,
+        job: &Job<'_>,
+        start: impl FnOnce() -> Result<(Option<Process>, UnixStream), Error>,
+    ) -> Result<(), Error> {
+        // Not a lock: imports can take minutes, and those who wait must stay responsive.
+        while self.is_starting.swap(true, SeqCst) {
+            job.beat(true)?;
+            std::thread::sleep(POLL / 20);
+        }
+        let is_connected = locked(&self.connection).is_some();
+        let keep =
+            |(process, stream)| *locked(&self.connection) = Some((process, BufReader::new(stream)));
+        let started = if is_connected { Ok(()) } else { start().map(keep) };
+        self.is_starting.store(false, SeqCst);
+        started
+    }
+
+    /// Forks a process with these variables, stdout and stderr.
+    pub(crate) fn fork(&self, variables: &Variables, output: &[PipeWriter]) -> Result<u32, Error> {
+        let variables: Json = variables
+            .iter()
+            .map(|(name, it)| (name.to_string_lossy(), it.to_string_lossy()))
+            .collect();
+        let response = self.request(&json!({ "variables": variables }), output).ok();
+        let id = response.and_then(|it| u32::try_from(it["process"].as_u64()?).ok());
+        id.filter(|id| *id > 1)
+            .ok_or_else(|| interrupted("the process that imported the code has died"))
+    }
+
+    /// The status of a forked process, given only once.
+    pub(crate) fn try_wait(&self, process: u32) -> io::Result<Option<ExitStatus>> {
+        let response = self.request(&json!({ "ended": process }), &[])?;
+        Ok(response["status"].as_i64().map(|status| ExitStatus::from_raw(status as i32)))
+    }
+
+    fn request(&self, request: &Json, files: &[PipeWriter]) -> io::Result<Json> {
+        let mut connection = locked(&self.connection);
+        let (process, mut stream) = connection.take().ok_or(io::ErrorKind::NotConnected)?;
+        let request = format!("{request}\n").into_bytes();
+        let files: Vec<_> = files.iter().map(AsFd::as_fd).collect();
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+        let mut ancillary = SendAncillaryBuffer::new(&mut space);
+        if !files.is_empty() {
+            ancillary.push(SendAncillaryMessage::ScmRights(&files));
+        }
+        // Rust programs ignore SIGPIPE, so a closed socket is an error on every platform.
+        let sent = sendmsg(
+            stream.get_ref(),
+            &[IoSlice::new(&request)],
+            &mut ancillary,
+            SendFlags::empty(),
+        )?;
+        stream.get_mut().write_all(&request[sent..])?;
+        let mut line = String::new();
+        stream.read_line(&mut line)?;
+        let response = serde_json::from_str(&line)?;
+        *connection = Some((process, stream));
+        Ok(response)
+    }
+}

@@ -1,0 +1,129 @@
+//! Finds this machine's GPUs without loading a driver, and makes some of them visible to a process.
+
+use std::io::{Read, Seek};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+const CUDA: &str = "CUDA_VISIBLE_DEVICES";
+const HIP: &str = "HIP_VISIBLE_DEVICES";
+/// Applied by ROCm first; the other two then index into what is left.
+const ROCR: &str = "ROCR_VISIBLE_DEVICES";
+
+/// A broken driver can hang its tools.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The GPUs that programs may use.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Gpus {
+    /// Indices or UUIDs.
+    pub ids: Vec<String>,
+    /// The variable or tool that listed them.
+    pub source: &'static str,
+}
+
+impl Gpus {
+    /// The inherited list if there is one, even an empty one; else what the driver lists.
+    pub fn discover() -> Self {
+        Self::find(|name| std::env::var(name).ok(), listing)
+    }
+
+    fn find(
+        variable: impl Fn(&str) -> Option<String>,
+        run: impl Fn(&[&str]) -> Option<String>,
+    ) -> Self {
+        for source in [HIP, CUDA, ROCR] {
+            if let Some(list) = variable(source) {
+                // As in CUDA, an invalid entry such as -1 or Slurm's NoDevFiles ends the list.
+                let is_valid = |id: &&str| {
+                    id.parse::<u32>().is_ok() || id.starts_with("GPU-") || id.starts_with("MIG-")
+                };
+                let ids = list.split(',').map(str::trim).take_while(is_valid);
+                return Self { ids: ids.map(str::to_owned).collect(), source };
+            }
+        }
+        let ids = nvidia_ids(&run(&["nvidia-smi", "-L"]).unwrap_or_default());
+        if !ids.is_empty() {
+            return Self { ids, source: "nvidia-smi" };
+        }
+        let agents = run(&["rocminfo"]).unwrap_or_default();
+        let gpus =
+            agents.lines().filter(|line| line.split_whitespace().eq(["Device", "Type:", "GPU"]));
+        Self { ids: (0..gpus.count()).map(|index| index.to_string()).collect(), source: "rocminfo" }
+    }
+
+    /// The variables that hide all but the GPUs at these positions.
+    pub(crate) fn variables(&self, positions: &[usize]) -> Vec<(&'static str, String)> {
+        let ids = positions.iter().map(|at| self.ids[*at].as_str()).collect::<Vec<_>>().join(",");
+        match self.source {
+            _ if self.ids.is_empty() => Vec::new(),
+            ROCR => {
+                let all =
+                    (0..positions.len()).map(|at| at.to_string()).collect::<Vec<_>>().join(",");
+                vec![(ROCR, ids), (CUDA, all.clone()), (HIP, all)]
+            }
+            // CUDA's default numbering is not that of nvidia-smi.
+            "nvidia-smi" => vec![(CUDA, ids), ("CUDA_DEVICE_ORDER", "PCI_BUS_ID".to_owned())],
+            _ => vec![(CUDA, ids.clone()), (HIP, ids)],
+        }
+    }
+}
+
+/// A GPU that is partitioned counts as its MIG instances.
+fn nvidia_ids(listing: &str) -> Vec<String> {
+    let mut ids: Vec<String> = Vec::new();
+    for line in listing.lines().map(str::trim) {
+        if let Some((index, _)) = line.strip_prefix("GPU ").and_then(|rest| rest.split_once(':')) {
+            ids.push(index.to_owned());
+        } else if let Some((_, uuid)) = line.split_once("(UUID: ") {
+            ids.pop_if(|last| !last.starts_with("MIG-"));
+            ids.push(uuid.trim_end_matches(')').to_owned());
+        }
+    }
+    ids
+}
+
+fn listing(arguments: &[&str]) -> Option<String> {
+    let mut file = tempfile::tempfile().ok()?;
+    let mut command = Command::new(arguments[0]);
+    command.args(&arguments[1..]).stdin(Stdio::null()).stderr(Stdio::null());
+    let (mut child, started) =
+        (command.stdout(file.try_clone().ok()?).spawn().ok()?, Instant::now());
+    while child.try_wait().ok()?.is_none() {
+        if started.elapsed() > LISTING_TIMEOUT {
+            child.kill().ok()?;
+            return None;
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    let mut text = String::new();
+    file.rewind().and_then(|()| file.read_to_string(&mut text)).ok().map(|_| text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn inherited(variable: &str, list: &str) -> Gpus {
+        Gpus::find(|name| (name == variable).then(|| list.to_owned()), |_| panic!("no discovery"))
+    }
+
+    #[test]
+    fn an_inherited_list_is_never_widened() {
+        assert_eq!(inherited(CUDA, "3, GPU-ab,-1,5").ids, ["3", "GPU-ab"]);
+        assert!(inherited(CUDA, "").ids.is_empty() && inherited(CUDA, "NoDevFiles").ids.is_empty());
+        let expected =
+            [(ROCR, "6"), (CUDA, "0"), (HIP, "0")].map(|(name, it)| (name, it.to_owned()));
+        assert_eq!(inherited(ROCR, "4,6").variables(&[1]), expected);
+    }
+
+    #[test]
+    fn the_listings_of_both_drivers_are_read() {
+        let listed = |tool: &str, text: &str| {
+            Gpus::find(|_| None, |run| (run[0] == tool).then(|| text.to_owned())).ids
+        };
+        let nvidia = "GPU 0: T4 (UUID: GPU-a)\nGPU 1: A100 (UUID: GPU-b)\n  MIG 1g.5gb Device 0: (UUID: MIG-c)\n  \
+                      MIG 1g.5gb Device 1: (UUID: MIG-d)\n";
+        assert_eq!(listed("nvidia-smi", nvidia), ["0", "MIG-c", "MIG-d"]);
+        assert_eq!(listed("rocminfo", " Device Type:  CPU\n Device Type:  GPU\n"), ["0"]);
+    }
+}

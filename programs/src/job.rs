@@ -1,0 +1,158 @@
+//! What a unit of a user's program is given.
+
+use crate::project::Project;
+use crate::{Error, Machine};
+use serde_json::Value as Json;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use wallaby_core::models::FAMILY;
+use wallaby_core::program::{GRACE_SECONDS, ProgramSpec};
+use wallaby_core::resources::Request;
+use wallaby_core::seed::Seed;
+use wallaby_core::value::{Config, Value};
+
+/// The setting for a program's working directory.
+pub const FOLDER: &str = "folder";
+
+/// The setting that says whether a restarted program continues from its files.
+pub const RESUMES: &str = "resumes";
+
+/// Whether a setting describes the program, rather than being one of its hyperparameters.
+pub fn is_about_program(config: &Config, name: &str) -> bool {
+    let reserved =
+        ["command", "function", "class", "worker", FAMILY, FOLDER, RESUMES, "schedule_epochs"];
+    config.contains_key(FOLDER) && reserved.contains(&name)
+}
+
+/// How a study's programs run on this node, and where the current unit stands.
+#[derive(Debug, Clone, Default)]
+pub struct Hosting {
+    /// The metrics that make an epoch; the first one ranks.
+    pub metrics: Vec<String>,
+    /// Where output is appended.
+    pub log: Option<PathBuf>,
+    /// The node's slots; 0 if unknown.
+    pub slots: u32,
+    /// The partition file, read-only.
+    pub rows: Option<PathBuf>,
+    /// The study's code. Processes are reused only within one project.
+    pub project: Option<Arc<Project>>,
+    /// Overrides the Python interpreter.
+    pub interpreter: Option<PathBuf>,
+    /// The user and group id to run as.
+    pub user: Option<u32>,
+    /// The code was submitted by others, so it does not inherit the environment.
+    pub is_foreign: bool,
+    /// The variables that it inherits nevertheless; `*` at the end matches any suffix.
+    pub passed_variables: Vec<String>,
+    /// A persistent home directory for submitted code.
+    pub home: Option<PathBuf>,
+    /// `None` for studies from before format 3.
+    pub spec: Option<ProgramSpec>,
+    /// Default: one without GPUs, shared by this process.
+    pub machine: Option<Arc<Machine>>,
+    /// How long a trial may go without output or CPU use.
+    pub stall: Option<Duration>,
+    /// The trial's number.
+    pub trial: u32,
+    /// The slot's index on this node.
+    pub slot: u32,
+    /// The current `budget.epochs`.
+    pub epochs: Option<u32>,
+    /// Receives how each line and report was interpreted.
+    pub trace: Option<fn(&str)>,
+}
+
+impl Hosting {
+    /// The defaults.
+    pub const NONE: &'static Self = &Self {
+        metrics: Vec::new(),
+        log: None,
+        slots: 0,
+        rows: None,
+        project: None,
+        interpreter: None,
+        user: None,
+        is_foreign: false,
+        passed_variables: Vec::new(),
+        home: None,
+        spec: None,
+        machine: None,
+        stall: None,
+        trial: 0,
+        slot: 0,
+        epochs: None,
+        trace: None,
+    };
+
+    /// The machine that owns the processes.
+    pub fn machine(&self) -> &Arc<Machine> {
+        self.machine.as_ref().unwrap_or_else(|| Machine::fallback())
+    }
+
+    pub(crate) fn study(&self) -> u64 {
+        self.project.as_ref().map_or(0, |project| project.id)
+    }
+
+    pub(crate) fn request(&self) -> Request {
+        self.spec.as_ref().map(|spec| spec.resources).unwrap_or_default()
+    }
+
+    pub(crate) fn grace(&self) -> Duration {
+        let seconds = self.spec.as_ref().and_then(|spec| spec.grace_seconds);
+        Duration::from_secs(seconds.unwrap_or(GRACE_SECONDS).into())
+    }
+
+    pub(crate) fn check_code(&self) -> Result<(), Error> {
+        self.project.as_ref().map_or(Ok(()), |project| project.check())
+    }
+}
+
+/// One unit.
+#[derive(Clone, Copy)]
+pub struct Job<'a> {
+    /// The trial's complete configuration.
+    pub config: &'a Config,
+    /// The trial's seed.
+    pub seed: Seed,
+    /// See [`Hosting`].
+    pub hosting: &'a Hosting,
+    /// Called while waiting, with whether the program is active. Returns false to cancel.
+    pub heartbeat: &'a dyn Fn(bool) -> bool,
+}
+
+impl Job<'_> {
+    pub(crate) fn beat(&self, is_active: bool) -> Result<(), Error> {
+        if (self.heartbeat)(is_active) { Ok(()) } else { Err(Error::Stopped) }
+    }
+
+    pub(crate) fn text(&self, setting: &str) -> &str {
+        self.config.get(setting).and_then(Value::as_text).unwrap_or_default()
+    }
+
+    pub(crate) fn resumes(&self) -> bool {
+        self.config.get(RESUMES) == Some(&Value::Bool(true))
+    }
+
+    pub(crate) fn hyperparameters(&self) -> Json {
+        let own = self.config.iter().filter(|(name, _)| !is_about_program(self.config, name));
+        own.map(|(name, value)| (name.as_str(), json(value))).collect()
+    }
+}
+
+fn json(value: &Value) -> Json {
+    match value {
+        Value::Null => Json::Null,
+        Value::Bool(flag) => (*flag).into(),
+        Value::Int(number) => (*number).into(),
+        Value::Float(number) => (*number).into(),
+        Value::Text(text) => text.as_str().into(),
+        Value::List(items) => items.iter().map(json).collect(),
+    }
+}
+
+/// Below 2⁵³, so that every language holds it exactly.
+pub(crate) fn seed_number(seed: Seed) -> u64 {
+    seed.to_u64() >> 11
+}

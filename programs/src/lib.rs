@@ -1,0 +1,63 @@
+//! Runs users' training code. Knows neither burn nor the scheduler.
+//!
+//! A command or function is one process per [`trial`]; a class or worker is a long-lived [`worker`]
+//! that trains any trial. The node's [`Machine`] assigns GPUs and owns the processes between units.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod channel;
+pub mod checkpoint;
+mod environment;
+mod fork_server;
+pub mod gpus;
+mod job;
+mod machine;
+mod package;
+mod place;
+pub mod printed;
+mod process;
+pub mod project;
+mod reports;
+pub mod template;
+pub mod trial;
+pub mod worker;
+
+pub use job::{FOLDER, Hosting, Job, RESUMES, is_about_program};
+pub use machine::Machine;
+pub use place::is_inside;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Why a program gave no result.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// It was killed, stalled or could not start. Another attempt may succeed.
+    #[error("{0}")]
+    Interrupted(String),
+    /// Its own error, which would recur.
+    #[error("{0}")]
+    Failed(String),
+    /// Its output is ambiguous.
+    #[error("{0}")]
+    Misread(String),
+    /// It reported NaN or infinity.
+    #[error("{0}")]
+    Diverged(String),
+    /// A source file is not what the study started with.
+    #[error("{0}")]
+    CodeChanged(String),
+    /// The checkpoint is not a program's.
+    #[error("the checkpoint cannot be read: {0}")]
+    BadCheckpoint(String),
+    /// The unit was cancelled, or this node is terminating.
+    #[error("the unit was told to stop")]
+    Stopped,
+}
+
+fn interrupted(error: impl ToString) -> Error {
+    Error::Interrupted(error.to_string())
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

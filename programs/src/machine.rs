@@ -1,0 +1,205 @@
+//! A node's resources, and the processes that wait there between units. The scheduler decides how
+//! many trials fit; this decides which GPUs each gets, and lends none until its last user is dead.
+
+use crate::fork_server::ForkServer;
+use crate::gpus::Gpus;
+use crate::trial::TrialProcess;
+use crate::worker::Worker;
+use crate::{Error, Hosting, Job, locked};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, LazyLock, Mutex, Weak};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use wallaby_core::resources::{Capacity, Request, WHOLE_GPU};
+
+const POLL: Duration = Duration::from_millis(20);
+
+/// Idle workers exit after this time. Fork servers exit a second or two after their last child.
+const WORKER_IDLE: Duration = Duration::from_secs(10);
+
+/// A trial that has waited this long for a policy gives way to one that lacks resources. Otherwise
+/// two studies with fragmented GPU shares could wait for each other.
+const RESIDENT_IDLE: Duration = Duration::from_secs(30);
+
+/// The study, the code and its folder: processes with the same key are interchangeable.
+pub(crate) type CodeKey = (u64, String, String);
+
+/// See the module.
+#[derive(Debug)]
+pub struct Machine {
+    gpus: Gpus,
+    capacity: Capacity,
+    usage: Arc<Mutex<Usage>>,
+    terminating: Arc<AtomicBool>,
+    pub(crate) residents: Mutex<BTreeMap<u32, (Instant, TrialProcess)>>,
+    pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
+    pub(crate) fork_servers: Mutex<BTreeMap<CodeKey, Arc<ForkServer>>>,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    milligpus: Vec<u32>,
+    requests: Vec<Request>,
+    /// The longest grace period granted.
+    grace: Duration,
+}
+
+/// Resources that are returned on drop.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    usage: Arc<Mutex<Usage>>,
+    request: Request,
+    share: u32,
+    pub(crate) gpus: Vec<usize>,
+    pub(crate) variables: Vec<(&'static str, String)>,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let mut usage = locked(&self.usage);
+        self.gpus.iter().for_each(|gpu| usage.milligpus[*gpu] -= self.share);
+        if let Some(at) = usage.requests.iter().position(|it| *it == self.request) {
+            usage.requests.swap_remove(at);
+        }
+    }
+}
+
+impl Machine {
+    /// With `memory` bytes for programs; see [`Capacity::new`] for `slots`.
+    pub fn new(gpus: Gpus, memory: u64, slots: Option<u32>) -> Arc<Self> {
+        let cpus = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+        let usage = Usage { milligpus: vec![0; gpus.ids.len()], ..Usage::default() };
+        let machine = Arc::new(Self {
+            capacity: Capacity::new(gpus.ids.len() as u32, cpus, memory, slots),
+            gpus,
+            usage: Arc::new(Mutex::new(usage)),
+            terminating: Arc::default(),
+            residents: Mutex::default(),
+            workers: Mutex::default(),
+            fork_servers: Mutex::default(),
+        });
+        let weak = Arc::downgrade(&machine);
+        std::thread::spawn(move || reap_idle(&weak));
+        machine
+    }
+
+    pub(crate) fn fallback() -> &'static Arc<Self> {
+        static MACHINE: LazyLock<Arc<Machine>> =
+            LazyLock::new(|| Machine::new(Gpus::default(), u64::MAX, None));
+        &MACHINE
+    }
+
+    /// What it has in total.
+    pub fn capacity(&self) -> Capacity {
+        self.capacity
+    }
+
+    /// To be set by the SIGTERM handler. From then on no exit or report of a trial counts.
+    pub fn termination_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.terminating)
+    }
+
+    /// Fails if SIGTERM has come, or comes within `wait`: a job's processes are signalled one by one.
+    pub(crate) fn check_terminating(&self, wait: Duration) -> Result<(), Error> {
+        sleep(wait);
+        if self.terminating.load(SeqCst) { Err(Error::Stopped) } else { Ok(()) }
+    }
+
+    /// Whether the process of this unit's trial waits in its slot.
+    pub fn has_resident(&self, hosting: &Hosting) -> bool {
+        locked(&self.residents).get(&hosting.slot).is_some_and(|(_, it)| it.belongs_to(hosting))
+    }
+
+    /// Terminates the process that waits in a slot, and waits until it is gone.
+    pub fn vacate(&self, slot: u32) {
+        let resident = locked(&self.residents).remove(&slot);
+        drop(resident);
+    }
+
+    /// Terminates all processes, and waits out their grace period.
+    pub fn shut_down(&self) {
+        self.terminating.store(true, SeqCst);
+        let deadline = Instant::now() + locked(&self.usage).grace + Duration::from_secs(1);
+        while !locked(&self.usage).requests.is_empty() && Instant::now() < deadline {
+            for resident in std::mem::take(&mut *locked(&self.residents)) {
+                std::thread::spawn(move || drop(resident));
+            }
+            locked(&self.workers).clear();
+            sleep(POLL);
+        }
+        locked(&self.fork_servers).clear();
+    }
+
+    /// Waits for the resources of one trial.
+    pub(crate) fn lease(&self, job: &Job<'_>) -> Result<Lease, Error> {
+        loop {
+            if let Some(lease) = self.try_lease(job.hosting) {
+                return Ok(lease);
+            }
+            if locked(&self.workers).pop().is_none() {
+                let is_idle = |_: &u32, it: &mut (Instant, _)| it.0.elapsed() > RESIDENT_IDLE;
+                let idle = locked(&self.residents).extract_if(.., is_idle).next();
+                drop(idle);
+                self.check_terminating(POLL)?;
+                job.beat(true)?;
+            }
+        }
+    }
+
+    fn try_lease(&self, hosting: &Hosting) -> Option<Lease> {
+        let (mut usage, mut request) = (locked(&self.usage), hosting.request());
+        // Only `predict` and `verify` come to a machine that is too small. They use what there is.
+        if self.capacity.fits(&request, &[]) == 0 {
+            request = Request::default();
+        }
+        let milligpus = self.capacity.milligpus(&request);
+        let (count, share) = (milligpus.div_ceil(WHOLE_GPU) as usize, milligpus.min(WHOLE_GPU));
+        // The least loaded first; of equals, those that follow from the slot.
+        let all = usage.milligpus.len();
+        let mut gpus: Vec<usize> =
+            (0..all).map(|at| (hosting.slot as usize * count + at) % all).collect();
+        gpus.retain(|gpu| usage.milligpus[*gpu] + share <= WHOLE_GPU);
+        gpus.sort_by_key(|gpu| usage.milligpus[*gpu]);
+        if gpus.len() < count || self.capacity.fits(&request, &usage.requests) == 0 {
+            return None;
+        }
+        gpus.truncate(count);
+        gpus.iter().for_each(|gpu| usage.milligpus[*gpu] += share);
+        usage.requests.push(request);
+        usage.grace = usage.grace.max(hosting.grace());
+        let variables = self.gpus.variables(&gpus);
+        Some(Lease { usage: Arc::clone(&self.usage), request, share, gpus, variables })
+    }
+}
+
+fn reap_idle(machine: &Weak<Machine>) {
+    loop {
+        sleep(Duration::from_secs(1));
+        let Some(machine) = machine.upgrade() else { return };
+        locked(&machine.workers).retain(|(since, ..)| since.elapsed() < WORKER_IDLE);
+        locked(&machine.fork_servers)
+            .retain(|_, server| server.mark_used(Arc::strong_count(server) > 1));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wallaby_core::program::ProgramSpec;
+
+    #[test]
+    fn a_gpu_is_never_lent_beyond_its_whole() {
+        let machine = Machine::new(Gpus { ids: vec!["4".into(), "7".into()], source: "" }, 0, None);
+        let lease = |milligpus| {
+            let resources = Request { milligpus, ..Request::default() };
+            let spec = Some(ProgramSpec { resources, ..ProgramSpec::default() });
+            machine.try_lease(&Hosting { spec, ..Hosting::default() })
+        };
+        let held = [None, Some(500), Some(500), Some(0)].map(|it| lease(it).unwrap());
+        assert_eq!(held.each_ref().map(|it| it.variables[0].1.as_str()), ["4", "7", "7", ""]);
+        assert!(lease(Some(500)).is_none());
+        drop(held);
+        assert_eq!(lease(Some(2000)).unwrap().variables[0].1, "4,7");
+    }
+}

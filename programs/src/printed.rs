@@ -1,0 +1,276 @@
+//! Reads metrics from what a command prints. `docs/programs.md` states the rules.
+
+mod line;
+mod number;
+mod pattern;
+mod series;
+
+pub(crate) use line::without_escapes;
+pub use pattern::Pattern;
+
+use crate::reports::Epochs;
+use line::{Line, Pair, cells, split_of, words};
+use series::{Kind, Reading, Series, Verdict, ambiguous};
+use std::collections::BTreeSet;
+use wallaby_core::unit::Metrics;
+
+/// Lines are quoted up to this many characters.
+const QUOTED_MAX: usize = 240;
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Options {
+    pub(crate) metrics: Vec<String>,
+    pub(crate) patterns: Vec<String>,
+    pub(crate) single_epoch: bool,
+    pub(crate) resumes: bool,
+    pub(crate) ignore_case: bool,
+    pub(crate) trace: Option<fn(&str)>,
+}
+
+/// A metric that the study needs.
+#[derive(Debug)]
+struct Wanted {
+    name: String,
+    pattern: Option<Pattern>,
+    series: Series,
+    /// The last line that contains its name.
+    mention: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Reader {
+    options: Options,
+    wanted: Vec<Wanted>,
+    /// The last table header that has a wanted metric.
+    header: Vec<String>,
+    trace: Vec<String>,
+    pub(crate) epochs: Epochs,
+    pub(crate) warnings: BTreeSet<String>,
+    /// The first ambiguity; nothing is read after it.
+    pub(crate) error: Option<String>,
+}
+
+fn quoted(text: &str) -> String {
+    text.chars().take(QUOTED_MAX).collect()
+}
+
+impl Reader {
+    pub(crate) fn new(options: Options) -> Result<Self, String> {
+        let patterns =
+            options.patterns.iter().map(|it| Pattern::new(it)).collect::<Result<Vec<_>, _>>()?;
+        let wanted = options.metrics.iter().enumerate().map(|(at, name)| {
+            let pattern =
+                patterns.iter().find(|it| it.has_group(name)).or(patterns.get(at)).cloned();
+            Wanted { name: name.clone(), pattern, series: Series::default(), mention: None }
+        });
+        let (wanted, epochs) = (wanted.collect(), Epochs::new(&options));
+        Ok(Self {
+            options,
+            wanted,
+            header: Vec::new(),
+            trace: Vec::new(),
+            epochs,
+            warnings: BTreeSet::new(),
+            error: None,
+        })
+    }
+
+    pub(crate) fn has_found_all(&self) -> bool {
+        self.wanted.iter().all(|wanted| !wanted.series.is_empty())
+    }
+
+    pub(crate) fn add_line(&mut self, text: &str) {
+        if self.error.is_none() {
+            self.error = self.read(text).err();
+        }
+    }
+
+    fn read(&mut self, text: &str) -> Result<(), String> {
+        let row = self.as_named_row(text.trim());
+        let mut line = Line::parse(row.as_deref().unwrap_or(text.trim()));
+        line.text = text.trim();
+        line.is_bar |= text.ends_with('\r');
+        let (mut values, mut is_result) = (Metrics::new(), !line.is_bar && !line.is_batch);
+        for at in 0..self.wanted.len() {
+            let wanted = &mut self.wanted[at];
+            let Some(reading) = wanted.find(&line, self.options.ignore_case)? else { continue };
+            let is_plain = reading.kind == Kind::Plain;
+            is_result = false;
+            match wanted.series.add(&wanted.name, reading, &self.options)? {
+                Verdict::Counts(reading) => {
+                    is_result = is_plain;
+                    values.extend([self.accept(at, &reading)]);
+                }
+                Verdict::Ignored(why) if is_plain => {
+                    self.note(format!("ignored ({why})"), line.text)
+                }
+                Verdict::Ignored(_) | Verdict::Deferred => {}
+            }
+        }
+        if is_result {
+            let others = line.pairs.iter().filter(|pair| self.is_other_metric(pair));
+            let others =
+                others.filter_map(|pair| Some((pair.full_name(), pair.value.clone().ok()?)));
+            values.extend(others.filter(|(name, _)| !self.options.metrics.contains(name)));
+        }
+        self.epochs.add(values);
+        Ok(())
+    }
+
+    fn is_other_metric(&self, pair: &Pair<'_>) -> bool {
+        let is_wanted =
+            self.wanted.iter().any(|it| pair.matches(&it.name, self.options.ignore_case).is_some());
+        // `train.py:12:` is a place in a warning.
+        let is_name = pair.key.starts_with(char::is_alphabetic) && !pair.key.ends_with(".py");
+        pair.is_explicit
+            && is_name
+            && !is_wanted
+            && !["epoch", "trial", "rank"].contains(&&*pair.key.to_lowercase())
+    }
+
+    fn accept(&mut self, at: usize, reading: &Reading) -> (String, f64) {
+        let name = self.wanted[at].name.clone();
+        let source = match reading.kind {
+            Kind::Bar => Some("progress bars, which round it and may show one batch"),
+            Kind::Batch => Some("the last per-batch line of each epoch"),
+            Kind::Best | Kind::Plain => None,
+        };
+        self.warnings.extend(source.map(|it| {
+            format!(
+                "{name:?} was read from {it}; print it once per epoch, or call `wallaby.report`"
+            )
+        }));
+        self.note(format!("{name} = {}", reading.value), &reading.line);
+        (name, reading.value)
+    }
+
+    /// Rewrites a row of a table as `name: value` pairs, and remembers headers.
+    fn as_named_row(&mut self, text: &str) -> Option<String> {
+        let row = cells(text);
+        let numbers = row.iter().filter(|cell| number::float(cell).is_some()).count();
+        let is_wanted =
+            |cell: &&str| self.wanted.iter().any(|it| it.name.eq_ignore_ascii_case(cell));
+        if numbers == 0 && row.len() > 1 && row.iter().any(is_wanted) {
+            self.header = row.iter().map(|cell| (*cell).to_owned()).collect();
+        }
+        let pairs = self.header.iter().zip(&row).map(|(name, cell)| format!("{name}: {cell}; "));
+        (row.len() == self.header.len() && 2 * numbers > row.len()).then(|| pairs.collect())
+    }
+
+    pub(crate) fn finish(&mut self) {
+        let values = (0..self.wanted.len()).filter_map(|at| {
+            let reading = self.wanted[at].series.finish()?;
+            Some(self.accept(at, &reading))
+        });
+        let values = values.collect();
+        self.epochs.add(values);
+    }
+
+    fn note(&mut self, meaning: String, line: &str) {
+        if self.options.trace.is_some() {
+            self.trace.push(format!("{meaning}  <-  {}", quoted(line)));
+        }
+    }
+
+    pub(crate) fn flush_trace(&mut self) {
+        if let Some(trace) = self.options.trace {
+            self.trace.drain(..).for_each(|line| trace(&line));
+        }
+    }
+
+    /// The end of the message for a metric that was never found.
+    pub(crate) fn hint(&self, metric: &str) -> String {
+        match self.wanted.iter().find(|it| it.name == metric) {
+            Some(Wanted { pattern: Some(_), .. }) => {
+                "; objective.pattern matched no line".to_owned()
+            }
+            Some(Wanted { mention: Some(line), .. }) => {
+                format!(
+                    "; the name appears in {line:?}: use the full name, or set objective.pattern"
+                )
+            }
+            _ => String::new(),
+        }
+    }
+}
+
+impl Wanted {
+    fn find(&mut self, line: &Line<'_>, ignore_case: bool) -> Result<Option<Reading>, String> {
+        let name = self.name.as_str();
+        let reading = |value: Result<f64, String>| match value {
+            Ok(value) => Ok(Reading {
+                value,
+                kind: if line.is_bar { Kind::Bar } else { Kind::Plain },
+                label: Vec::new(),
+                epoch: line.epoch,
+                has_step: line.is_batch,
+                is_explicit: true,
+                name: name.to_owned(),
+                line: quoted(line.text),
+            }),
+            Err(token) => Err(format!(
+                "{token:?} cannot be read whole as the value of {name:?} in:\n  {}\nprint a plain number, or \
+                 set objective.pattern so that its group covers exactly the number",
+                quoted(line.text)
+            )),
+        };
+        if let Some(pattern) = &self.pattern {
+            // The user has chosen these lines, so each one counts.
+            let epoch = line.epoch.filter(|_| line.is_bar);
+            return pattern
+                .find(name, line.text)
+                .map(|it| Ok(Reading { epoch, ..reading(it)? }))
+                .transpose();
+        }
+        let mut found: Vec<_> = line
+            .pairs
+            .iter()
+            .filter_map(|pair| Some((pair, pair.matches(name, ignore_case)?)))
+            .collect();
+        let has_literal = found.iter().any(|(_, (is_literal, _))| *is_literal);
+        found.retain(|(pair, (is_literal, _))| {
+            *is_literal == has_literal && (pair.value.is_ok() || !line.is_bar)
+        });
+        let mut best: Option<Reading> = None;
+        for (pair, (_, label)) in found {
+            let (kind, is_explicit) = (kind_of(name, &label, line), pair.is_explicit);
+            let new = Reading {
+                kind,
+                label,
+                is_explicit,
+                name: pair.full_name(),
+                ..reading(pair.value.clone())?
+            };
+            match &best {
+                Some(old) if old.kind == Kind::Plain && kind == Kind::Plain => {
+                    return Err(ambiguous(name, old, &new));
+                }
+                Some(old) if old.kind >= kind => {}
+                _ => best = Some(new),
+            }
+        }
+        if self.series.is_empty() && line.text.to_lowercase().contains(&name.to_lowercase()) {
+            self.mention = Some(quoted(line.text));
+        }
+        Ok(best)
+    }
+}
+
+fn kind_of(name: &str, label: &[String], line: &Line<'_>) -> Kind {
+    let mut all = words(name).chain(label.iter().map(String::as_str));
+    let is_evaluation = all.any(|word| split_of(word).is_some_and(|split| split != "train"));
+    let has = |words: &[&str]| label.iter().any(|word| words.contains(&word.as_str()));
+    if has(&["best", "max", "min", "lowest", "highest", "previous"]) {
+        Kind::Best
+    } else if line.is_bar {
+        Kind::Bar
+    } else if line.is_batch && !is_evaluation || has(&["batch"]) {
+        Kind::Batch
+    } else {
+        Kind::Plain
+    }
+}
+
+#[cfg(test)]
+#[path = "printed_tests.rs"]
+mod tests;

@@ -1,0 +1,256 @@
+//! Splits one line into named values, and tells what kind of line it is. Has no state.
+
+use super::number;
+
+const NAME_BYTES_MAX: usize = 64;
+
+/// Words in front of a name that do not make it another metric.
+const NEUTRAL: [&str; 22] = [
+    "a",
+    "and",
+    "at",
+    "average",
+    "avg",
+    "complete",
+    "completed",
+    "current",
+    "done",
+    "end",
+    "epoch",
+    "final",
+    "finished",
+    "info",
+    "is",
+    "last",
+    "mean",
+    "of",
+    "result",
+    "set",
+    "the",
+    "with",
+];
+
+/// A name followed by a number.
+#[derive(Debug, Clone)]
+pub(super) struct Pair<'a> {
+    /// The line up to the end of the name.
+    pub(super) before: &'a str,
+    /// The last word of the name.
+    pub(super) key: &'a str,
+    /// The error is a token that is not a whole number.
+    pub(super) value: Result<f64, String>,
+    /// Whether `:`, `=` or a table connects them, not just a space.
+    pub(super) is_explicit: bool,
+    /// The nearest word such as `train` or `val` that applies to it.
+    pub(super) split: Option<&'a str>,
+}
+
+#[derive(Debug)]
+pub(super) struct Line<'a> {
+    pub(super) text: &'a str,
+    pub(super) pairs: Vec<Pair<'a>>,
+    pub(super) epoch: Option<f64>,
+    /// It has a batch counter, or a step counter beside an epoch.
+    pub(super) is_batch: bool,
+    pub(super) is_bar: bool,
+}
+
+fn is_name_part(letter: char) -> bool {
+    letter.is_alphanumeric() || "_-./@".contains(letter)
+}
+
+pub(super) fn words(text: &str) -> impl DoubleEndedIterator<Item = &str> {
+    text.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty())
+}
+
+/// `train`, `val` or `test`, for any of their usual spellings.
+pub(super) fn split_of(word: &str) -> Option<&'static str> {
+    match word.to_ascii_lowercase().trim_end_matches('.') {
+        "train" | "training" => Some("train"),
+        "val" | "valid" | "validation" | "validate" | "dev" | "eval" | "evaluation" => Some("val"),
+        "test" | "testing" => Some("test"),
+        _ => None,
+    }
+}
+
+impl<'a> Line<'a> {
+    pub(super) fn parse(text: &'a str) -> Self {
+        let is_bar = text.contains("%|")
+            || text.contains("it/s") && text.contains(['━', '|']) && text.contains(":0");
+        let mut line = Self { text, pairs: Vec::new(), epoch: None, is_batch: false, is_bar };
+        let (mut rest, mut split, mut stated_split, mut has_step) = (text, None, None, false);
+        while let Some(start) = rest.find(is_name_part) {
+            let (key, after) = rest[start..]
+                .split_at(rest[start..].find(|it| !is_name_part(it)).unwrap_or(rest.len() - start));
+            rest = after;
+            if key.len() > NAME_BYTES_MAX {
+                continue;
+            }
+            let next = after.trim_start_matches([' ', '"', '\'', ':', '=', '[', '#']);
+            let counter = number::float(next);
+            match key.to_ascii_lowercase().as_str() {
+                "epoch" if line.epoch.is_none() => {
+                    line.epoch = counter.map(|(epoch, _)| epoch);
+                    has_step |= counter.is_some_and(|(_, after)| is_batch_bracket(after));
+                }
+                "batch" | "batch_idx" | "minibatch" => line.is_batch |= counter.is_some(),
+                "step" | "iter" | "iteration" | "it" => has_step |= counter.is_some(),
+                "batches" => has_step = true,
+                "split" | "phase" | "stage" | "mode" => {
+                    stated_split = words(next).next().filter(|it| split_of(it).is_some())
+                }
+                _ => {}
+            }
+            if let Some((pair, after)) = pair_at(text, key, after) {
+                line.pairs.push(Pair { split, ..pair });
+                rest = after;
+            } else if split_of(key).is_some()
+                && !is_status(&text[..text.len() - after.len() - key.len()], next)
+            {
+                split = Some(key);
+            }
+        }
+        line.pairs.iter_mut().for_each(|pair| pair.split = pair.split.or(stated_split));
+        // `[2,  4000] loss: 1.2`
+        let counters = text.strip_prefix('[').and_then(|it| it.split_once(']')?.0.split_once(','));
+        if let Some((epoch, _)) = counters.filter(|(_, batch)| batch.trim().parse::<u32>().is_ok())
+        {
+            (line.epoch, has_step) = (
+                epoch.trim().parse().ok().or(line.epoch),
+                epoch.trim().parse::<u32>().is_ok() || has_step,
+            );
+        }
+        line.is_batch |= has_step && line.epoch.is_some();
+        line
+    }
+}
+
+/// "End of training" and "training finished" name no split.
+fn is_status(before: &str, after: &str) -> bool {
+    let is_end = |word: &str| {
+        ["of", "after", "done", "finished", "complete", "completed"]
+            .contains(&&*word.to_lowercase())
+    };
+    before.ends_with(' ')
+        && before.split_whitespace().next_back().is_some_and(is_end)
+        && !after.starts_with(char::is_alphabetic)
+        || words(after).next().is_some_and(is_end)
+}
+
+/// What follows the epoch in `Epoch: 1 [640/60000]` and `Epoch: [1][ 10/500]`.
+fn is_batch_bracket(text: &str) -> bool {
+    let text = text.trim_start_matches(|it: char| it.is_ascii_digit() || "/] ".contains(it));
+    text.strip_prefix('[')
+        .and_then(|it| number::float(it.trim_start()))
+        .is_some_and(|(_, it)| it.starts_with('/'))
+}
+
+fn pair_at<'a>(text: &'a str, key: &'a str, after: &'a str) -> Option<(Pair<'a>, &'a str)> {
+    let closed = after.trim_start_matches([')', ']']);
+    let gap = closed.trim_start_matches(['"', '\'']).trim_start();
+    // A row of two cells, as Lightning prints after `validate` and `test`.
+    let is_row = || text.trim_matches(['│', '┃', '|', ' ']).matches(['│', '┃', '|']).count() == 1;
+    let separated = gap
+        .strip_prefix([':', '='])
+        .or_else(|| gap.strip_prefix(['│', '┃', '|']).filter(|_| is_row()));
+    let is_name = key.starts_with(char::is_alphabetic);
+    let spaced = (is_name && closed.starts_with(char::is_whitespace))
+        .then(|| gap.strip_prefix("is ").unwrap_or(gap));
+    let start = separated.or(spaced)?.trim_start();
+    let (value, length) = number::read(start)?;
+    // In `top 1: 0.5` the 1 is part of the name.
+    let rest = if separated.is_none() && start[length..].starts_with(':') {
+        return None;
+    } else {
+        &start[length..]
+    };
+    let is_explicit = separated.is_some() || rest.is_empty() && text.starts_with(key);
+    let before = &text[..text.len() - closed.len()];
+    (is_explicit || value.is_ok())
+        .then_some((Pair { before, key, value, is_explicit, split: None }, rest))
+}
+
+impl Pair<'_> {
+    /// The words directly in front of the last `length` bytes, nearest first.
+    fn qualifiers(&self, length: usize) -> Vec<String> {
+        let mut front =
+            self.before.get(..self.before.len().saturating_sub(length)).unwrap_or_default();
+        let mut found = Vec::new();
+        while let Some(rest) = front.strip_suffix(' ').filter(|_| found.len() < 4) {
+            let rest = rest.trim_end();
+            front = rest.trim_end_matches(|it| is_name_part(it) || it == '\'');
+            let word = rest[front.len()..].trim_matches('\'');
+            if !word.starts_with(char::is_alphabetic) || front.ends_with('=') || word.contains('/')
+            {
+                break;
+            }
+            found.push(word.to_lowercase());
+        }
+        found.retain(|word| !NEUTRAL.contains(&word.trim_end_matches('.')));
+        found
+    }
+
+    /// The name to record it under, if it is not a metric of the study: `val loss`, `lr`.
+    pub(super) fn full_name(&self) -> String {
+        let mut parts = self.qualifiers(self.key.len());
+        let has_split = parts
+            .iter()
+            .map(String::as_str)
+            .chain(words(self.key))
+            .any(|it| split_of(it).is_some());
+        parts.extend(self.split.filter(|_| !has_split).map(str::to_lowercase));
+        parts.iter().rev().map(String::as_str).chain([self.key]).collect::<Vec<_>>().join(" ")
+    }
+
+    /// If it is the metric `name`: whether it is spelled out, and the words that qualify it further.
+    /// `val Acc` also matches the second value of `val Loss: 0.2 Acc: 0.9`.
+    pub(super) fn matches(&self, name: &str, ignore_case: bool) -> Option<(bool, Vec<String>)> {
+        let ends_with = |name: &str| {
+            let Some((front, end)) =
+                self.before.split_at_checked(self.before.len().saturating_sub(name.len()))
+            else {
+                return false;
+            };
+            (end == name || ignore_case && end.eq_ignore_ascii_case(name))
+                && !front.ends_with(is_name_part)
+        };
+        let is_literal = ends_with(name);
+        let (front, tail) = if is_literal {
+            ("", name)
+        } else {
+            name.rsplit_once(' ').filter(|(_, tail)| ends_with(tail))?
+        };
+        let mut label = self.qualifiers(tail.len());
+        if !words(tail).any(|word| split_of(word).is_some()) {
+            label.extend(self.split.map(str::to_lowercase).filter(|it| !label.contains(it)));
+        }
+        for word in front
+            .split_whitespace()
+            .map(str::to_lowercase)
+            .filter(|it| !NEUTRAL.contains(&it.as_str()))
+        {
+            label.remove(label.iter().position(|it| *it == word)?);
+        }
+        let spelled = self.before.to_lowercase();
+        front
+            .split_whitespace()
+            .all(|word| spelled.contains(&word.to_lowercase()) || split_of(word).is_some())
+            .then_some((is_literal, label))
+    }
+}
+
+/// The cells of a table row.
+pub(super) fn cells(text: &str) -> Vec<&str> {
+    let separator = ["│", "┃", "|", "\t", ",", "  "].into_iter().find(|it| text.contains(it));
+    text.split(separator.unwrap_or(" ")).map(str::trim).filter(|cell| !cell.is_empty()).collect()
+}
+
+/// Without terminal colours, cursor movements and backspaces.
+pub(crate) fn without_escapes(line: &str) -> String {
+    let mut parts = line.split("\x1b[");
+    let first = parts.next().unwrap_or_default();
+    let rest = parts.map(|part| {
+        part.find(|it: char| it.is_ascii_alphabetic()).map_or("", |end| &part[end + 1..])
+    });
+    std::iter::once(first).chain(rest).collect::<String>().replace('\x08', "")
+}

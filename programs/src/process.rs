@@ -1,0 +1,269 @@
+//! One process of a user's, with all that it starts. Dropping it terminates them; a watchdog kills
+//! them if Wallaby itself is killed. It is polled by the thread that runs its unit.
+
+mod output;
+mod tree;
+
+use crate::environment::{self, Variables};
+use crate::fork_server::ForkServer;
+use crate::place::Place;
+use crate::{Error, FOLDER, Job, interrupted};
+use output::Output;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::Signal;
+use std::ffi::OsString;
+use std::io::ErrorKind;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tree::Tree;
+
+pub(crate) const POLL: Duration = Duration::from_millis(100);
+const CPU_POLL: Duration = Duration::from_millis(500);
+
+/// How long output may still arrive after the exit, through `tee` for example.
+const DRAIN: Duration = Duration::from_millis(200);
+
+/// How long killed processes may take to release their memory and GPUs.
+const KILL_WAIT: Duration = Duration::from_secs(30);
+
+/// Runs when its stdin closes, that is, when Wallaby dies. `$0` is the group and `$1` its folder.
+const WATCHDOG: &str = r#"trap "" HUP INT TERM
+read -r _
+below() { for child in $(cat /proc/"$1"/task/*/children); do echo "$child"; below "$child"; done; }
+kill -s KILL -- "-$0" $(below "$0")
+grep -lsa "WALLABY_PROCESS=$1" /proc/[0-9]*/environ | while IFS=/ read -r _ _ process _; do
+  kill -s KILL "$process"
+done
+rm -rf -- "$1""#;
+
+#[derive(Debug)]
+enum Origin {
+    Spawned(Child),
+    Forked(Arc<ForkServer>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Process {
+    origin: Origin,
+    tree: Tree,
+    watchdog: Option<Child>,
+    pub(crate) place: Place,
+    pub(crate) output: Output,
+    /// Set once it has exited and its output has been read.
+    pub(crate) status: Option<ExitStatus>,
+    /// Between SIGTERM and SIGKILL.
+    pub(crate) grace: Duration,
+    last_output: Instant,
+    last_wait: Instant,
+    cpu: (Instant, u64),
+}
+
+impl Process {
+    pub(crate) fn spawn(
+        arguments: &[OsString],
+        job: &Job<'_>,
+        place: Place,
+        threads: Option<u32>,
+        variables: Variables,
+    ) -> Result<Self, Error> {
+        let hosting = job.hosting;
+        let folder = match &hosting.project {
+            Some(project) => project.folder(hosting.user)?,
+            None => job.text(FOLDER).into(),
+        };
+        let (output, [stdout, stderr]) = Output::new().map_err(interrupted)?;
+        let mut command = Command::new(&arguments[0]);
+        command.args(&arguments[1..]).current_dir(&folder).process_group(0);
+        command.env_clear().envs(environment::base(hosting, &place, threads)).envs(variables);
+        command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
+        place.hand_over()?;
+        if let Some(user) = hosting.user {
+            command.uid(user).gid(user);
+        }
+        let child = command.spawn().map_err(|error| {
+            interrupted(format!(
+                "cannot start {} in {}: {error}",
+                arguments[0].display(),
+                folder.display()
+            ))
+        })?;
+        Ok(Self::watched(child.id(), Origin::Spawned(child), place, output, job))
+    }
+
+    pub(crate) fn fork(
+        server: Arc<ForkServer>,
+        job: &Job<'_>,
+        place: Place,
+        variables: &Variables,
+    ) -> Result<Self, Error> {
+        place.hand_over()?;
+        let (output, writers) = Output::new().map_err(interrupted)?;
+        let id = server.fork(variables, &writers)?;
+        Ok(Self::watched(id, Origin::Forked(server), place, output, job))
+    }
+
+    fn watched(id: u32, origin: Origin, place: Place, mut output: Output, job: &Job<'_>) -> Self {
+        // The OOM killer should pick a trial, not the node.
+        let _ = std::fs::write(format!("/proc/{id}/oom_score_adj"), "1000");
+        let mut watchdog = Command::new("sh");
+        watchdog.args(["-c", WATCHDOG, &id.to_string()]).arg(place.path()).process_group(0);
+        let watchdog =
+            watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
+        output.log_to(job.hosting.log.as_deref());
+        let (tree, now) = (Tree::new(id, place.path()), Instant::now());
+        Self {
+            origin,
+            tree,
+            watchdog,
+            place,
+            output,
+            status: None,
+            grace: Duration::ZERO,
+            last_output: now,
+            last_wait: now,
+            cpu: (now, 0),
+        }
+    }
+
+    /// Waits up to `timeout` for output, the exit or `socket`; whether it has printed or used CPU.
+    pub(crate) fn poll(&mut self, socket: Option<BorrowedFd<'_>>, timeout: Duration) -> bool {
+        self.output.lines.clear();
+        let was_open = self.has_open_pipes();
+        // Closed pipes usually mean that the exit is imminent.
+        let soon = self.last_output.elapsed().max(Duration::from_micros(200));
+        self.wait(socket, if was_open { timeout } else { timeout.min(soon) });
+        let has_printed = self.output.read(false);
+        if was_open {
+            self.last_output = Instant::now();
+        }
+        // Asking a fork server is too slow for every batch of a worker.
+        let is_due = !self.has_open_pipes() || self.last_wait.elapsed() >= POLL;
+        if is_due
+            && self.status.is_none()
+            && let Some(status) = self.try_wait()
+        {
+            let exited = Instant::now();
+            while self.has_open_pipes() && exited.elapsed() < DRAIN {
+                self.wait(None, POLL);
+                self.output.read(false);
+            }
+            self.output.read(true);
+            self.status = Some(status);
+        }
+        has_printed | self.has_used_cpu()
+    }
+
+    fn has_open_pipes(&self) -> bool {
+        self.output.open_pipes().next().is_some()
+    }
+
+    fn wait(&self, socket: Option<BorrowedFd<'_>>, timeout: Duration) {
+        let files = self.output.open_pipes().map(AsFd::as_fd).chain(socket);
+        let mut files: Vec<_> =
+            files.map(|file| PollFd::from_borrowed_fd(file, PollFlags::IN)).collect();
+        // A signal only makes it return early.
+        let _ = poll(&mut files, Timespec::try_from(timeout).ok().as_ref());
+    }
+
+    fn try_wait(&mut self) -> Option<ExitStatus> {
+        self.last_wait = Instant::now();
+        let status = match &mut self.origin {
+            Origin::Spawned(child) => child.try_wait(),
+            Origin::Forked(server) => server.try_wait(self.tree.root),
+        };
+        // Its fork server was killed, so its status is lost.
+        let killed = ExitStatus::from_raw(Signal::KILL.as_raw());
+        status.unwrap_or_else(|_| self.tree.members().is_empty().then_some(killed))
+    }
+
+    fn has_used_cpu(&mut self) -> bool {
+        if self.cpu.0.elapsed() < CPU_POLL {
+            return false;
+        }
+        let members = self.tree.members();
+        let ticks = members.iter().map(|member| member.cpu_ticks).sum();
+        // Where the system does not tell, it counts as busy.
+        std::mem::replace(&mut self.cpu, (Instant::now(), ticks)).1 != ticks || members.is_empty()
+    }
+
+    /// Waits until it has connected to `listener`.
+    pub(crate) fn accept(
+        &mut self,
+        listener: &UnixListener,
+        job: &Job<'_>,
+    ) -> Result<UnixStream, Error> {
+        loop {
+            job.beat(self.poll(Some(listener.as_fd()), POLL))?;
+            match (listener.accept(), self.status) {
+                (Ok((stream, _)), _) => {
+                    return stream.set_nonblocking(false).map(|()| stream).map_err(interrupted);
+                }
+                (Err(error), _) if error.kind() != ErrorKind::WouldBlock => {
+                    return Err(interrupted(error));
+                }
+                (_, Some(status)) if status.success() => {
+                    return Err(Error::Failed(
+                        "it exited without connecting to WALLABY_SOCKET".to_owned(),
+                    ));
+                }
+                (_, Some(status)) => return Err(self.failure(status)),
+                (_, None) => {}
+            }
+        }
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        if self.status.is_none() {
+            self.tree.signal_group(signal);
+        }
+    }
+
+    /// Classifies an exit. Shells and launchers turn a child's death by signal N into code 128 + N.
+    pub(crate) fn failure(&self, status: ExitStatus) -> Error {
+        let cause = self.output.cause().unwrap_or_else(|| "it printed nothing".to_owned());
+        let from_shell = status.code().map(|code| code - 128).filter(|it| (1..32).contains(it));
+        match status.signal().or(from_shell) {
+            Some(9) => interrupted("killed by SIGKILL, perhaps by the OOM killer"),
+            Some(signal) => interrupted(format!("{}: {cause}", ExitStatus::from_raw(signal))),
+            None if self.output.mentions_kill() => interrupted(cause),
+            None if status.code() == Some(1) && self.output.cause().is_some() => {
+                Error::Failed(cause)
+            }
+            None => Error::Failed(format!("{status}: {cause}")),
+        }
+    }
+
+    /// Sends SIGTERM, and calls `unblock` before it waits out the grace period.
+    pub(crate) fn terminate(&mut self, mut unblock: impl FnMut()) {
+        let deadline = Instant::now() + std::mem::take(&mut self.grace);
+        if self.status.is_some_and(|status| status.success()) {
+            return;
+        }
+        self.tree.signal_all(Signal::TERM);
+        self.tree.signal_group(Signal::CONT);
+        while Instant::now() < deadline
+            && (self.status.is_none() || !self.tree.members().is_empty())
+        {
+            unblock();
+            self.poll(None, POLL);
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let killed = Instant::now();
+        while (self.tree.signal_all(Signal::KILL) || self.status.is_none())
+            && killed.elapsed() < KILL_WAIT
+        {
+            self.poll(None, POLL);
+        }
+        if let Some(watchdog) = &mut self.watchdog {
+            let _ = watchdog.kill().and_then(|()| watchdog.wait());
+        }
+    }
+}

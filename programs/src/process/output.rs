@@ -1,0 +1,152 @@
+//! A program's stdout and stderr: split into lines, logged, and searched for the cause of a failure.
+//! Each has its own pipe, so that a progress bar on one cannot end up inside a line of the other.
+
+use crate::printed::without_escapes;
+use rustix::io::ioctl_fionbio;
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
+use std::path::Path;
+
+/// A trial's log is cut here.
+const LOG_BYTES_MAX: u64 = 16 << 20;
+
+/// Longer lines are logged, but not searched for metrics.
+const LINE_BYTES_MAX: usize = 1 << 20;
+
+const TAIL_LINES: usize = 100;
+const TAIL_CHARS_MAX: usize = 500;
+
+#[derive(Debug)]
+struct Stream {
+    pipe: Option<PipeReader>,
+    pending: Vec<u8>,
+    is_overlong: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Output {
+    streams: [Stream; 2],
+    log: Option<File>,
+    tail: VecDeque<String>,
+    /// The lines of the last read. One that is about to be overwritten ends in `\r`.
+    pub(crate) lines: Vec<String>,
+}
+
+impl Output {
+    pub(super) fn new() -> io::Result<(Self, [PipeWriter; 2])> {
+        let ((out, out_writer), (err, err_writer)) = (io::pipe()?, io::pipe()?);
+        ioctl_fionbio(&out, true).and_then(|()| ioctl_fionbio(&err, true))?;
+        let streams = [out, err].map(|pipe| Stream {
+            pipe: Some(pipe),
+            pending: Vec::new(),
+            is_overlong: false,
+        });
+        Ok((
+            Self { streams, log: None, tail: VecDeque::new(), lines: Vec::new() },
+            [out_writer, err_writer],
+        ))
+    }
+
+    pub(crate) fn log_to(&mut self, path: Option<&Path>) {
+        self.log = path.and_then(|path| {
+            path.parent().map(fs::create_dir_all);
+            File::options().create(true).append(true).open(path).ok()
+        });
+    }
+
+    pub(crate) fn log(&mut self, bytes: &[u8]) {
+        if let Some(log) = &mut self.log
+            && log.metadata().is_ok_and(|log| log.len() < LOG_BYTES_MAX)
+        {
+            // A full disk costs only the log.
+            let _ = log.write_all(bytes);
+        }
+    }
+
+    pub(super) fn open_pipes(&self) -> impl Iterator<Item = &PipeReader> {
+        self.streams.iter().filter_map(|stream| stream.pipe.as_ref())
+    }
+
+    /// Reads what is there; whether there was anything. `is_last` also takes unfinished lines.
+    pub(super) fn read(&mut self, is_last: bool) -> bool {
+        let mut has_read = false;
+        for index in 0..self.streams.len() {
+            let stream = &mut self.streams[index];
+            let Some(pipe) = &stream.pipe else { continue };
+            let before = stream.pending.len();
+            let is_closed = match pipe.take(LINE_BYTES_MAX as u64).read_to_end(&mut stream.pending)
+            {
+                Ok(count) => count < LINE_BYTES_MAX,
+                Err(error) => error.kind() != ErrorKind::WouldBlock,
+            };
+            has_read |= stream.pending.len() > before;
+            if is_closed || is_last {
+                stream.pipe = None;
+                stream.pending.extend((!stream.pending.is_empty()).then_some(b'\n'));
+            }
+            self.split(index);
+        }
+        has_read
+    }
+
+    fn split(&mut self, index: usize) {
+        let stream = &mut self.streams[index];
+        // A final `\r` may be half of `\r\n`.
+        let certain = stream.pending.strip_suffix(b"\r").unwrap_or(&stream.pending);
+        let end = certain.iter().rposition(|byte| b"\r\n".contains(byte)).map(|at| at + 1);
+        let Some(length) = end.or((certain.len() > LINE_BYTES_MAX).then_some(certain.len())) else {
+            return;
+        };
+        let bytes: Vec<u8> = stream.pending.drain(..length).collect();
+        let is_cut = std::mem::replace(&mut stream.is_overlong, end.is_none()) || end.is_none();
+        self.log(&bytes);
+        let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n");
+        for line in text.split_inclusive(['\r', '\n']).skip(is_cut.into()).map(without_escapes) {
+            if line.ends_with('\n') && !line.trim().is_empty() {
+                self.tail.truncate(TAIL_LINES);
+                self.tail.push_front(line.trim().chars().take(TAIL_CHARS_MAX).collect());
+            }
+            self.lines.push(line);
+        }
+    }
+
+    /// Whether a launcher or data loader says that a signal killed one of its processes.
+    pub(super) fn mentions_kill(&self) -> bool {
+        let signs = [
+            "killed by signal: Killed",
+            "killed by signal: Terminated",
+            "terminated with signal SIGKILL",
+            "terminated with signal SIGTERM",
+            "Signal 9 (SIGKILL) received",
+            "died with <Signals.SIGKILL",
+            "died with <Signals.SIGTERM",
+            "SIGKILL(-9)",
+            "got signal: 15",
+        ];
+        self.tail.iter().any(|line| signs.iter().any(|sign| line.contains(sign)))
+    }
+
+    /// The last Python exception, or else the last line, and the last frame in the user's code.
+    pub(super) fn cause(&self) -> Option<String> {
+        let is_exception = |line: &&String| {
+            let (name, _) = line.split_once(": ").unwrap_or((line, ""));
+            !name.contains(' ') && (name.ends_with("Error") || name.ends_with("Exception"))
+        };
+        let mut after_traceback =
+            self.tail.iter().take(20).take_while(|line| !line.starts_with("File \""));
+        let last = after_traceback.find(is_exception).or(self.tail.front())?;
+        let frame = self.tail.iter().find_map(|line| {
+            let (path, rest) = line.strip_prefix("File \"")?.split_once("\", line ")?;
+            let is_library = ["-packages", "/lib/python", "/module/wallaby/", "<"]
+                .iter()
+                .any(|it| path.contains(it));
+            // The folder of an unpacked project differs from node to node.
+            let unpacked =
+                path.split_once(crate::project::PREFIX).and_then(|(_, it)| it.split_once('/'));
+            let (path, number) = (unpacked.map_or(path, |(_, it)| it), rest.split(',').next()?);
+            (!is_library).then(|| format!(" ({path}, line {number})"))
+        });
+        Some(format!("{last}{}", frame.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,92 @@
+//! Everything that a program has started. Without `/proc`, only its process group is known.
+
+use crate::environment::MARK;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+/// A process group, its descendants, and whatever has inherited its [`MARK`].
+#[derive(Debug)]
+pub(super) struct Tree {
+    pub(super) root: u32,
+    mark: Vec<u8>,
+    /// The root's start time. Older processes cannot be members.
+    born: u64,
+    /// Ids with start times, so that members are still found once they are orphans.
+    known: BTreeSet<(u32, u64)>,
+}
+
+pub(super) struct Stat {
+    id: u32,
+    parent: u32,
+    group: u32,
+    born: u64,
+    pub(super) cpu_ticks: u64,
+}
+
+/// `None` for a process that has exited.
+fn stat(id: u32) -> Option<Stat> {
+    let text = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+    // The name in parentheses may contain anything.
+    let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
+    let number = |at: usize| fields.get(at)?.parse::<u64>().ok();
+    let (parent, group) = (number(1)? as u32, number(2)? as u32);
+    let is_alive = fields[0] != "Z" || number(17)? > 1;
+    is_alive.then_some(Stat {
+        id,
+        parent,
+        group,
+        born: number(19)?,
+        cpu_ticks: number(11)? + number(12)?,
+    })
+}
+
+fn pid(id: u32) -> Option<Pid> {
+    i32::try_from(id).ok().and_then(Pid::from_raw)
+}
+
+impl Tree {
+    pub(super) fn new(root: u32, folder: &Path) -> Self {
+        let mark = format!("{MARK}={}", folder.display()).into_bytes();
+        Self { root, mark, born: stat(root).map_or(0, |it| it.born), known: BTreeSet::new() }
+    }
+
+    pub(super) fn members(&mut self) -> Vec<Stat> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let all = entries.filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?));
+        let (mut members, mut others): (Vec<_>, Vec<_>) =
+            all.filter(|it| it.born >= self.born).partition(|it| {
+                it.group == self.root
+                    || self.known.contains(&(it.id, it.born))
+                    || self.is_marked(it.id)
+            });
+        let mut next = 0;
+        while let Some(parent) = members.get(next).map(|it| it.id) {
+            members.extend(others.extract_if(.., |it| it.parent == parent));
+            next += 1;
+        }
+        self.known = members.iter().map(|it| (it.id, it.born)).collect();
+        members
+    }
+
+    fn is_marked(&self, id: u32) -> bool {
+        let variables = fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
+        variables.split(|byte| *byte == 0).any(|variable| variable == self.mark)
+    }
+
+    pub(super) fn signal_group(&self, signal: Signal) {
+        // It may be empty by now.
+        let _ = pid(self.root).map(|group| kill_process_group(group, signal));
+    }
+
+    /// Signals every member once; whether there was any.
+    pub(super) fn signal_all(&mut self, signal: Signal) -> bool {
+        let members = self.members();
+        self.signal_group(signal);
+        for stray in members.iter().filter(|it| it.group != self.root).filter_map(|it| pid(it.id)) {
+            let _ = kill_process(stray, signal);
+        }
+        !members.is_empty()
+    }
+}

@@ -1,0 +1,130 @@
+//! Ties a study to its code. In place, its [`sources`] are checked around every unit; elsewhere it
+//! runs from an [`archive`].
+
+pub mod archive;
+mod rules;
+pub mod sources;
+
+pub use rules::Rules;
+
+use crate::{Error, interrupted, locked, place};
+use sources::Sources;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{fmt, fs};
+use tempfile::TempDir;
+
+/// Starts the name of a folder that a project is unpacked in.
+pub(crate) const PREFIX: &str = "wallaby-project-";
+
+/// Writes a project's files into an empty folder.
+pub type Unpack = dyn Fn(&Path) -> Result<(), String> + Send + Sync;
+
+/// Size and change time: while these are the same, a file need not be hashed again.
+type Stamp = Option<(u64, i64, i64)>;
+
+enum Location {
+    InPlace { sources: Sources, originals: PathBuf, verified: Mutex<Vec<Stamp>> },
+    Packed { unpack: Box<Unpack>, unpacked: Mutex<Option<TempDir>> },
+}
+
+/// The code of one study on one node.
+pub struct Project {
+    pub(crate) id: u64,
+    /// The project, or where to unpack it.
+    folder: PathBuf,
+    location: Location,
+    /// Changed files outside the snapshot, which Python must not import.
+    pub(crate) stale: Vec<PathBuf>,
+}
+
+impl fmt::Debug for Project {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Project").field(&self.folder).finish()
+    }
+}
+
+impl Project {
+    fn new(folder: PathBuf, location: Location, stale: Vec<PathBuf>) -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        Self { id: NEXT.fetch_add(1, Relaxed), folder, location, stale }
+    }
+
+    /// Runs in the user's `folder`; `originals` has the copies from [`Sources::save`].
+    pub fn in_place(folder: PathBuf, sources: Sources, originals: PathBuf) -> Self {
+        Self::new(
+            folder,
+            Location::InPlace { sources, originals, verified: Mutex::default() },
+            Vec::new(),
+        )
+    }
+
+    /// Runs in a temporary folder under `parent`, filled on first use and shared by its trials.
+    pub fn packed(parent: PathBuf, unpack: Box<Unpack>) -> Self {
+        Self::new(parent, Location::Packed { unpack, unpacked: Mutex::default() }, Vec::new())
+    }
+
+    /// For inference with a Python class whose sources have changed: the saved originals, if intact.
+    pub fn originals(&self) -> Option<Self> {
+        let Location::InPlace { sources, originals, .. } = &self.location else { return None };
+        let stale: Vec<_> =
+            sources.changed(&self.folder).iter().map(|it| self.folder.join(it)).collect();
+        let originals = std::path::absolute(originals).ok()?;
+        let is_usable = !stale.is_empty() && sources.changed(&originals).is_empty();
+        is_usable.then(|| Self {
+            stale,
+            ..Self::in_place(originals.clone(), sources.clone(), originals)
+        })
+    }
+
+    /// Fails if a source file has changed.
+    pub fn check(&self) -> Result<(), Error> {
+        let Location::InPlace { sources, originals, verified } = &self.location else {
+            return Ok(());
+        };
+        let stamp = |path| {
+            fs::metadata(self.folder.join(path))
+                .ok()
+                .map(|it| (it.len(), it.ctime(), it.ctime_nsec()))
+        };
+        let stamps: Vec<Stamp> = sources.paths().map(stamp).collect();
+        if *locked(verified) == stamps {
+            return Ok(());
+        }
+        let changed = sources.changed(&self.folder);
+        if changed.is_empty() {
+            *locked(verified) = stamps;
+            return Ok(());
+        }
+        Err(Error::CodeChanged(format!(
+            "the code in {} has changed since the study started: {}\nto continue, restore it from {}; to use the new \
+             code, start a new run; if the program writes that file itself, list it in code.exclude",
+            self.folder.display(),
+            changed.join(", "),
+            originals.display(),
+        )))
+    }
+
+    /// The working directory.
+    pub(crate) fn folder(&self, user: Option<u32>) -> Result<PathBuf, Error> {
+        let Location::Packed { unpack, unpacked } = &self.location else {
+            return Ok(self.folder.clone());
+        };
+        let mut unpacked = locked(unpacked);
+        if let Some(folder) = &*unpacked {
+            return Ok(folder.path().to_owned());
+        }
+        let folder = TempDir::with_prefix_in(PREFIX, &self.folder).map_err(interrupted)?;
+        unpack(folder.path())
+            .map_err(|why| interrupted(format!("cannot unpack the code: {why}")))?;
+        user.map_or(Ok(()), |user| place::share(folder.path(), Some(user), user))
+            .map_err(interrupted)?;
+        Ok(unpacked.insert(folder).path().to_owned())
+    }
+}
+
+#[cfg(test)]
+#[path = "project_tests.rs"]
+mod tests;

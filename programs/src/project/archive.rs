@@ -1,0 +1,175 @@
+//! A project as one tar file. Equal files give equal bytes.
+
+use super::Rules;
+use super::rules::{extension, foreign, is_config, is_source, matches};
+use crate::{is_inside, place};
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+/// The largest project.
+pub const BYTES_MAX: u64 = 1_000_000_000;
+
+/// Files that are neither code nor included go along up to this total; the largest stay behind.
+const DEFAULT_BYTES_MAX: u64 = 250_000_000;
+
+/// Bounds cycles of included links.
+const DEPTH_MAX: usize = 32;
+
+/// What goes into an archive.
+#[derive(Debug, Default)]
+pub struct Selection {
+    /// Sizes by relative path.
+    pub files: BTreeMap<String, u64>,
+    /// What stays behind, and why.
+    pub skipped: BTreeMap<String, &'static str>,
+}
+
+fn at(path: &Path) -> impl Fn(io::Error) -> String {
+    move |error| format!("{}: {error}", path.display())
+}
+
+impl Selection {
+    /// Applies the rules to a folder. `elsewhere` are files that the nodes get by other means.
+    pub fn of(folder: &Path, rules: &Rules, elsewhere: &[PathBuf]) -> Result<Self, String> {
+        let elsewhere: Vec<_> =
+            elsewhere.iter().filter_map(|path| path.canonicalize().ok()).collect();
+        let mut selection = Self::default();
+        selection.walk(&folder.canonicalize().map_err(at(folder))?, "", rules, &elsewhere, None)?;
+        selection.skip_largest(rules);
+        let unused =
+            rules.include.iter().filter(|it| !selection.files.keys().any(|path| matches(it, path)));
+        selection
+            .skipped
+            .extend(unused.map(|it| (it.clone(), "in code.include, but matches no file")));
+        Ok(selection)
+    }
+
+    fn walk(
+        &mut self,
+        folder: &Path,
+        prefix: &str,
+        rules: &Rules,
+        elsewhere: &[PathBuf],
+        inherited: Option<&'static str>,
+    ) -> Result<(), String> {
+        for entry in fs::read_dir(folder).map_err(at(folder))? {
+            let entry = entry.map_err(at(folder))?;
+            let (path, name) = (entry.path(), format!("{prefix}{}", entry.file_name().display()));
+            let by_default = inherited
+                .or_else(|| default_reason(&path, elsewhere))
+                .filter(|_| !rules.includes(&name));
+            let reason = if rules.excludes(&name) {
+                "code.exclude"
+            } else if extension(&path) == "secret" {
+                "cluster secret"
+            } else if let Some(reason) = by_default.filter(|_| !rules.reaches_into(&name)) {
+                reason
+            } else if path.is_dir() && name.matches('/').count() < DEPTH_MAX {
+                self.walk(&path, &format!("{name}/"), rules, elsewhere, by_default)?;
+                continue;
+            } else if path.is_file() && path.to_str().is_some() && fs::File::open(&path).is_ok() {
+                self.files.insert(name, path.metadata().map_err(at(&path))?.len());
+                continue;
+            } else {
+                "not a readable file"
+            };
+            self.skipped.insert(if path.is_dir() { name + "/" } else { name }, reason);
+        }
+        Ok(())
+    }
+
+    /// Leaves whole top-level entries behind, so that no data set arrives in part.
+    fn skip_largest(&mut self, rules: &Rules) {
+        let group = |name: &str| {
+            let is_optional =
+                !is_source(name.as_ref()) && !is_config(name.as_ref()) && !rules.includes(name);
+            name.split_inclusive('/').next().filter(|_| is_optional).map(str::to_owned)
+        };
+        let mut groups: BTreeMap<String, u64> = BTreeMap::new();
+        for (group, bytes) in
+            self.files.iter().filter_map(|(name, bytes)| Some((group(name)?, bytes)))
+        {
+            *groups.entry(group).or_default() += bytes;
+        }
+        let (mut groups, mut total): (Vec<_>, u64) = (groups.into_iter().collect(), 0);
+        groups.sort_by_key(|(_, bytes)| *bytes);
+        for (name, bytes) in groups {
+            total += bytes;
+            self.skipped.extend(
+                (total > DEFAULT_BYTES_MAX).then_some((name, "data beyond 250 MB in total")),
+            );
+        }
+        self.files
+            .retain(|name, _| group(name).is_none_or(|group| !self.skipped.contains_key(&group)));
+    }
+
+    /// The size of the selected files.
+    pub fn bytes(&self) -> u64 {
+        self.files.values().sum()
+    }
+
+    /// The archive; fails above [`BYTES_MAX`].
+    pub fn pack(&self, folder: &Path) -> Result<Vec<u8>, String> {
+        if let Some((name, size)) =
+            self.files.iter().max_by_key(|(_, it)| **it).filter(|_| self.bytes() > BYTES_MAX)
+        {
+            let [total, limit, size] =
+                [self.bytes(), BYTES_MAX, *size].map(|it| it.div_ceil(1_000_000));
+            return Err(format!(
+                "the project has {total} MB, and the limit is {limit} MB; its largest file is {name} ({size} MB): \
+                 narrow code.include, or add to code.exclude"
+            ));
+        }
+        let mut archive = tar::Builder::new(Vec::new());
+        for name in self.files.keys() {
+            let (path, mut header) = (folder.join(name), tar::Header::new_gnu());
+            let bytes = fs::read(&path).map_err(at(&path))?;
+            header.set_size(bytes.len() as u64);
+            header.set_mode(plain_mode(path.metadata().map_err(at(&path))?.permissions().mode()));
+            archive.append_data(&mut header, name, &*bytes).map_err(at(&path))?;
+        }
+        archive.into_inner().map_err(at(folder))
+    }
+}
+
+fn plain_mode(mode: u32) -> u32 {
+    if mode & 0o100 == 0 { 0o600 } else { 0o700 }
+}
+
+fn default_reason(path: &Path, elsewhere: &[PathBuf]) -> Option<&'static str> {
+    let name = path.file_name()?.to_string_lossy();
+    let is_log_folder = ["lightning_logs", "mlruns", "wandb"].contains(&&*name);
+    match extension(path) {
+        _ if name.starts_with('.') => Some("hidden"),
+        _ if elsewhere.iter().any(|other| other == path) => Some("sent separately"),
+        _ if path.is_dir() && path.is_symlink() => Some("link to a folder"),
+        _ if path.is_dir() => foreign(path).or(is_log_folder.then_some("logs")),
+        "log" | "err" => Some("logs"),
+        "out" if name != "a.out" => Some("logs"),
+        "ipynb" => Some("notebook"),
+        "pem" | "key" => Some("credentials"),
+        _ => None,
+    }
+}
+
+/// Writes an archive's files into `target`. It may come from anybody, so only regular files with
+/// relative paths are accepted.
+pub fn unpack(archive: &[u8], target: &Path) -> io::Result<()> {
+    for entry in tar::Archive::new(archive).entries()? {
+        let (mut entry, mut bytes) = (entry?, Vec::new());
+        let name = entry.path()?.to_string_lossy().into_owned();
+        if !entry.header().entry_type().is_file() || !is_inside(&name) {
+            return Err(io::Error::other(format!("{name:?} is not a file inside the project")));
+        }
+        entry.read_to_end(&mut bytes)?;
+        place::write(&target.join(&name), &bytes)?;
+        fs::set_permissions(
+            target.join(name),
+            Permissions::from_mode(plain_mode(entry.header().mode()?)),
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,319 @@
+//! Finds the files that a program depends on, without running it: those that its command names,
+//! and whatever these import or name in turn. Other files may change while a study runs.
+
+use super::Rules;
+use super::rules::{extension, foreign, is_config, is_source};
+use crate::{is_inside, place};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Component, Path, PathBuf};
+use std::{env, fs, io};
+use wallaby_core::ids::Digest;
+
+/// Content hashes by path: relative inside the project, absolute outside.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sources(BTreeMap<String, String>);
+
+fn hash(path: &Path) -> Option<String> {
+    fs::read(path).ok().map(|bytes| Digest::of(&bytes).to_string())
+}
+
+impl Sources {
+    /// Starts from `texts`: the command or entry point, and hyperparameter values.
+    pub fn find(folder: &Path, texts: &[&str], rules: &Rules) -> Self {
+        let folder = normalised(folder);
+        let mut search = Search::default();
+        let python_path = env::var_os("PYTHONPATH").unwrap_or_default();
+        search.roots.insert(folder.clone());
+        env::split_paths(&python_path)
+            .chain(["src".into()])
+            .for_each(|it| search.add_root(&folder.join(it)));
+        texts.iter().for_each(|text| search.scan_shell(text));
+        if !rules.include.is_empty() {
+            let all = super::archive::Selection::of(&folder, rules, &[])
+                .map(|it| it.files)
+                .unwrap_or_default();
+            all.keys()
+                .filter(|it| rules.includes(it))
+                .for_each(|it| search.add_file(&folder.join(it)));
+        }
+        search.close();
+        let entry = |path: &PathBuf| {
+            let name = path.strip_prefix(&folder).unwrap_or(path).to_str()?.to_owned();
+            // `wallaby.run` writes this entry point again on each call.
+            let is_generated = path.parent().is_some_and(|it| extension(it) == "study");
+            (!is_generated && !rules.excludes(&name)).then(|| Some((name, hash(path)?)))?
+        };
+        Self(search.files.iter().filter_map(entry).collect())
+    }
+
+    /// Whether there are none, as in studies from before format 3.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The tracked paths.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// Identifies all of them.
+    pub fn digest(&self) -> Digest {
+        Digest::of(serde_json::json!(self.0).to_string().as_bytes())
+    }
+
+    /// Those that differ or are missing in `folder`.
+    pub fn changed(&self, folder: &Path) -> Vec<&str> {
+        self.paths().filter(|path| hash(&folder.join(path)).as_ref() != self.0.get(*path)).collect()
+    }
+
+    /// Copies them to `target`; those from outside the project go under `_outside`.
+    pub fn save(&self, folder: &Path, target: &Path) -> io::Result<()> {
+        self.paths().try_for_each(|path| {
+            let name = if is_inside(path) { path.to_owned() } else { format!("_outside{path}") };
+            place::write(&target.join(name), &fs::read(folder.join(path))?)
+        })
+    }
+}
+
+fn normalised(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(plain.pop()),
+            part => plain.push(part),
+        }
+    }
+    plain
+}
+
+/// Every mention is looked up under every root; no data folder is ever listed.
+#[derive(Default)]
+struct Search {
+    roots: BTreeSet<PathBuf>,
+    mentions: BTreeSet<Mention>,
+    files: BTreeSet<PathBuf>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Mention {
+    Module(String),
+    Path(String),
+    /// A word of a command line, which may also be an executable.
+    Argument(String),
+    /// An entry of `sys.path`.
+    Root(String),
+}
+
+fn tokens(text: &str) -> impl Iterator<Item = &str> {
+    let parts = text.split(|it: char| !it.is_alphanumeric() && !"_-./".contains(it));
+    parts.filter(|it| (1..256).contains(&it.len()) && it.parse::<f64>().is_err())
+}
+
+fn strings(line: &str) -> impl Iterator<Item = &str> {
+    ['"', '\''].into_iter().flat_map(|quote| line.split(quote).skip(1).step_by(2))
+}
+
+impl Search {
+    fn close(&mut self) {
+        let (mut old_roots, mut old_mentions) = (BTreeSet::new(), BTreeSet::new());
+        while old_roots != self.roots || old_mentions != self.mentions {
+            let (roots, mentions) = (self.roots.clone(), self.mentions.clone());
+            for root in &roots {
+                let new = mentions
+                    .iter()
+                    .filter(|it| !old_roots.contains(root) || !old_mentions.contains(*it));
+                new.for_each(|mention| self.resolve(root, mention));
+            }
+            (old_roots, old_mentions) = (roots, mentions);
+        }
+    }
+
+    fn resolve(&mut self, root: &Path, mention: &Mention) {
+        match mention {
+            Mention::Module(name) => self.add_module(root, name),
+            Mention::Root(name) => self.add_root(&root.join(name)),
+            Mention::Path(name) | Mention::Argument(name) => {
+                let path = normalised(&root.join(name));
+                let Ok(metadata) = path.metadata() else { return };
+                let is_argument = matches!(mention, Mention::Argument(_));
+                let is_settings = ["conf", "cfg", "param", "setting"]
+                    .iter()
+                    .any(|it| name.to_lowercase().contains(it));
+                let is_executable =
+                    metadata.permissions().mode() & 0o100 != 0 && extension(&path).is_empty();
+                if metadata.is_dir() {
+                    if ["conf", "config", "configs", "cfg"].iter().any(|it| path.ends_with(it)) {
+                        self.add_all(&path, is_config);
+                    }
+                } else if is_source(&path)
+                    || is_config(&path)
+                    || extension(&path) == "json" && is_settings
+                    || is_argument && is_executable && !name.starts_with('/') && !path.is_symlink()
+                {
+                    self.add_file(&path);
+                }
+            }
+        }
+    }
+
+    fn add_root(&mut self, folder: &Path) {
+        let folder = normalised(folder);
+        // The bound ends cycles of links.
+        if self.roots.len() < 256 && folder.is_dir() && foreign(&folder).is_none() {
+            self.roots.insert(folder);
+        }
+    }
+
+    fn add_module(&mut self, root: &Path, name: &str) {
+        let mut path = root.to_owned();
+        for part in name
+            .split('.')
+            .filter(|part| !part.is_empty())
+            .take_while(|it| !it.contains('/') && *it != "wallaby")
+        {
+            path.push(part);
+            self.add_file(&path.with_extension("py"));
+            if !path.is_dir() {
+                return;
+            }
+            self.add_file(&path.join("__init__.py"));
+        }
+        // `import_module(f"models.{name}")`
+        if name.ends_with('.') && path != root {
+            self.add_all(&path, is_source);
+        }
+    }
+
+    fn add_all(&mut self, folder: &Path, wanted: fn(&Path) -> bool) {
+        for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
+            if wanted(&path) {
+                self.add_file(&path);
+            } else if path.is_dir() && !path.is_symlink() {
+                self.add_all(&path, wanted);
+            }
+        }
+    }
+
+    fn add_file(&mut self, path: &Path) {
+        if !path.is_file() || !self.files.insert(path.to_owned()) {
+            return;
+        }
+        let is_text = is_source(path) || is_config(path) || ["", "json"].contains(&extension(path));
+        let (Some(folder), Some(Ok(bytes))) = (path.parent(), is_text.then(|| fs::read(path)))
+        else {
+            return;
+        };
+        let text = String::from_utf8_lossy(if bytes.contains(&0) { &[] } else { &bytes });
+        self.add_root(folder);
+        match extension(path) == "py"
+            || text.starts_with("#!") && text.lines().take(1).any(|it| it.contains("python"))
+        {
+            true => self.scan_python(&text, folder),
+            false => self.scan_shell(&text),
+        }
+    }
+
+    /// Commands, shell scripts, configuration, and languages other than Python.
+    fn scan_shell(&mut self, text: &str) {
+        self.mentions.extend(
+            strings(text)
+                .chain(text.split(':').next())
+                .filter(|it| it.contains(' '))
+                .map(|it| Mention::Path(it.to_owned())),
+        );
+        let mut previous = "";
+        for word in text
+            .lines()
+            .filter(|it| !it.trim_start().starts_with('#'))
+            .flat_map(str::split_whitespace)
+        {
+            let is_output =
+                |it: &str| it.contains('>') || it.starts_with("--out") || it.starts_with("--save");
+            let is_written =
+                is_output(word) || is_output(previous) && !previous.contains(['=', '.', '&']);
+            for token in tokens(word).filter(|_| !is_written) {
+                // `$HERE/train.py`
+                let relative =
+                    token.split_once('/').filter(|_| word.contains(['$', ')'])).map(|(_, it)| it);
+                self.mentions.extend(
+                    relative.into_iter().chain([token]).map(|it| Mention::Argument(it.to_owned())),
+                );
+                if ["-m", "import", "from"].iter().any(|it| previous.ends_with(it))
+                    || token.contains('.') && !has_file_extension(token)
+                {
+                    self.mentions.insert(Mention::Module(format!("{token}.__main__")));
+                } else if previous.ends_with("cd") || word.starts_with("PYTHONPATH=") {
+                    self.mentions.insert(Mention::Root(token.to_owned()));
+                }
+            }
+            previous = word;
+        }
+    }
+
+    fn scan_python(&mut self, text: &str, folder: &Path) {
+        if text.contains("sys.path") {
+            folder.ancestors().skip(1).take(2).for_each(|parent| self.add_root(parent));
+        }
+        let text = text.replace("\\\n", " ");
+        let mut lines = text.lines().map(|line| line.split(" #").next().unwrap_or_default().trim());
+        while let Some(line) = lines.next() {
+            let mut line = line.to_owned();
+            while line.starts_with("from ")
+                && line.contains('(')
+                && !line.contains(')')
+                && let Some(more) = lines.next()
+            {
+                line += more;
+            }
+            line.split([';', ':']).for_each(|statement| self.scan_import(statement.trim(), folder));
+            let has = |signs: &[&str]| signs.iter().any(|sign| line.contains(sign));
+            if line.starts_with('#')
+                || has(&["\"w", "'w", "write", "dump", "save("]) && !has(&["sys.path"])
+            {
+                continue;
+            }
+            let is_dynamic = has(&["import_module", "__import__"]);
+            if is_dynamic && strings(&line).next().is_none() && !has(&["import "]) {
+                let siblings =
+                    fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path());
+                siblings.filter(|it| extension(it) == "py").for_each(|it| self.add_file(&it));
+            }
+            for token in strings(&line).flat_map(tokens).map(str::to_owned) {
+                self.mentions.insert(match () {
+                    () if has(&["sys.path"]) => Mention::Root(token),
+                    () if is_dynamic => Mention::Module(token),
+                    () if has(&["config_name"])
+                        && folder.join(format!("{token}.yaml")).exists() =>
+                    {
+                        Mention::Path(token + ".yaml")
+                    }
+                    () => Mention::Path(token),
+                });
+            }
+        }
+    }
+
+    fn scan_import(&mut self, statement: &str, folder: &Path) {
+        let from = statement.strip_prefix("from ").and_then(|it| it.split_once(" import"));
+        let Some((package, names)) = from.or(statement.strip_prefix("import ").map(|it| ("", it)))
+        else {
+            return;
+        };
+        let level = package.bytes().take_while(|it| *it == b'.').count();
+        for name in names.split(',').map(|it| tokens(it).next().unwrap_or("__init__")) {
+            let module = format!("{}.{name}", package.trim());
+            match level.checked_sub(1).and_then(|up| folder.ancestors().nth(up)) {
+                Some(base) => self.add_module(base, &module),
+                None => drop(self.mentions.insert(Mention::Module(module))),
+            }
+        }
+    }
+}
+
+/// `test.csv` is not the module `test`; `models.ResNet` is the module `models`.
+fn has_file_extension(token: &str) -> bool {
+    let end = extension(Path::new(token));
+    end.len() <= 4 && !end.starts_with(char::is_uppercase) || token.contains('/')
+}

@@ -1,0 +1,96 @@
+//! Which files are tracked, and which travel.
+
+use super::archive::{Selection, unpack};
+use super::*;
+use std::os::unix::fs::PermissionsExt;
+
+fn project(files: &[(&str, &str)]) -> TempDir {
+    let folder = TempDir::with_prefix("project").unwrap();
+    files
+        .iter()
+        .for_each(|(name, text)| place::write(&folder.path().join(name), text.as_bytes()).unwrap());
+    folder
+}
+
+#[test]
+fn dependencies_are_tracked_and_outputs_and_other_scripts_are_not() {
+    let script = "import os, util as u\nfrom pkg import (\n    net,\n)\n@hydra.main(config_path='conf')\ndef main():\n    \
+                  from lazy import *\n    import_module(f'zoo.{name}')\n    model.eval()\n    open('out.yaml', 'w')\n";
+    let tracked = [
+        ("conf/model/a.yaml", "_target_: heads.Linear"),
+        ("heads.py", ""),
+        ("lazy.py", ""),
+        ("pkg/__init__.py", ""),
+        ("pkg/layers.py", ""),
+        ("pkg/net.py", "from .layers import X"),
+        ("run.sh", "python \"$(dirname $0)/train.py\" test.csv"),
+        ("train.py", script),
+        ("util.py", ""),
+        ("zoo/big.py", ""),
+    ];
+    let others = [
+        "eval.py",
+        "test.py",
+        "test.csv",
+        "pkg/unused.py",
+        "out.yaml",
+        "made.yaml",
+        "results.json",
+    ]
+    .map(|it| (it, ""));
+    let folder = project(&[&tracked[..], &others].concat());
+    let sources =
+        Sources::find(folder.path(), &["sh run.sh results.json > made.yaml"], &Rules::default());
+    assert_eq!(sources.paths().collect::<Vec<_>>(), tracked.map(|(name, _)| name));
+    let project = Project::in_place(folder.path().into(), sources, "copy".into());
+    fs::write(folder.path().join("util.py"), "").unwrap();
+    assert_eq!(project.check(), Ok(()));
+    fs::write(folder.path().join("pkg/layers.py"), "X = 2").unwrap();
+    assert!(project.check().unwrap_err().to_string().contains("started: pkg/layers.py\n"));
+}
+
+#[test]
+fn an_archive_follows_the_rules_and_keeps_execute_bits() {
+    let names = [
+        ".env",
+        ".conf/a",
+        ".conf/b",
+        "cluster.secret",
+        "data/a.csv",
+        "env/pyvenv.cfg",
+        "huge/x",
+        "huge/y",
+        "old/a.pt",
+        "run",
+    ];
+    let folder = project(&names.map(|name| (name, name)));
+    let at = |name| folder.path().join(name);
+    fs::set_permissions(at("run"), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::File::create(at("huge/x")).unwrap().set_len(1_500_000_000).unwrap();
+    let mut rules = Rules { include: vec![".conf/a".into()], exclude: vec!["*.pt".into()] };
+    let selection = Selection::of(folder.path(), &rules, &[]).unwrap();
+    assert_eq!(Vec::from_iter(selection.files.keys()), [".conf/a", "data/a.csv", "run"]);
+    assert_eq!(
+        Vec::from_iter(selection.skipped.keys()),
+        [".conf/b", ".env", "cluster.secret", "env/", "huge/", "old/a.pt"]
+    );
+    unpack(&selection.pack(folder.path()).unwrap(), &at(".copy")).unwrap();
+    assert_eq!(fs::read_to_string(at(".copy/data/a.csv")).unwrap(), "data/a.csv");
+    assert_eq!(at(".copy/run").metadata().unwrap().mode() & 0o777, 0o700);
+    rules.include.push("huge".into());
+    let error = Selection::of(folder.path(), &rules, &[]).unwrap().pack(folder.path()).unwrap_err();
+    assert!(
+        error.contains("1501 MB, and the limit is 1000 MB; its largest file is huge/x"),
+        "{error}"
+    );
+}
+
+#[test]
+fn links_in_an_archive_are_rejected() {
+    let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    header.set_entry_type(tar::EntryType::Symlink);
+    header.set_size(0);
+    archive.append_link(&mut header, "up", "..").unwrap();
+    let error = unpack(&archive.into_inner().unwrap(), project(&[]).path()).unwrap_err();
+    assert!(error.to_string().contains("not a file inside the project"));
+}

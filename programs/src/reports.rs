@@ -1,0 +1,202 @@
+//! Decides which source of metrics counts: `wallaby.report` if it is used, else printed lines.
+
+mod epochs;
+
+pub(crate) use epochs::Epochs;
+
+use crate::channel::{Message, Numbers};
+use crate::printed::{Options, Reader};
+use crate::{Error, Job};
+use std::collections::BTreeSet;
+use wallaby_core::unit::Metrics;
+
+#[derive(Debug)]
+pub(crate) struct Reports {
+    options: Options,
+    channel: Epochs,
+    /// `None` for functions, and from the first report on.
+    printed: Option<Reader>,
+    /// The same, ignoring case. It counts only if the exact name never appears.
+    caseless: Option<Reader>,
+    /// Prints count only if the program exits without having used `wallaby.report`.
+    expects_channel: bool,
+    has_printed_epochs: bool,
+    /// Studies from before format 3 record a return value as one more epoch, if there is room.
+    returns_as_epoch: bool,
+    epochs_left: u32,
+    returned: Option<Metrics>,
+    warnings: BTreeSet<String>,
+    warned: BTreeSet<String>,
+}
+
+impl Reports {
+    pub(crate) fn new(job: &Job<'_>, reads_output: bool, epochs: u32) -> Result<Self, Error> {
+        let hosting = job.hosting;
+        let options = Options {
+            metrics: hosting.metrics.clone(),
+            patterns: hosting.spec.iter().flat_map(|spec| spec.patterns.clone()).collect(),
+            single_epoch: epochs <= 1,
+            resumes: job.resumes(),
+            ignore_case: false,
+            trace: hosting.trace,
+        };
+        let reader = |options| {
+            reads_output.then(|| Reader::new(options)).transpose().map_err(Error::Misread)
+        };
+        Ok(Self {
+            channel: Epochs::new(&options),
+            printed: reader(options.clone())?,
+            caseless: reader(Options { ignore_case: true, ..options.clone() })?,
+            options,
+            expects_channel: false,
+            has_printed_epochs: false,
+            returns_as_epoch: hosting.spec.is_none(),
+            epochs_left: epochs,
+            returned: None,
+            warnings: BTreeSet::new(),
+            warned: BTreeSet::new(),
+        })
+    }
+
+    pub(crate) fn uses_channel(&self) -> bool {
+        self.printed.is_none()
+    }
+
+    pub(crate) fn add_line(&mut self, line: &str) -> Result<(), Error> {
+        self.printed.iter_mut().chain(&mut self.caseless).for_each(|reader| reader.add_line(line));
+        if self.printed.as_ref().is_some_and(Reader::has_found_all) {
+            self.caseless = None;
+        }
+        self.check_printed()
+    }
+
+    fn check_printed(&mut self) -> Result<(), Error> {
+        let Some(reader) = self.printed.as_mut().filter(|_| !self.expects_channel) else {
+            return Ok(());
+        };
+        reader.flush_trace();
+        reader.error.clone().map_or(Ok(()), |error| Err(Error::Misread(error)))
+    }
+
+    /// Returns a line for the log.
+    pub(crate) fn add_message(&mut self, message: Message) -> Result<String, Error> {
+        let (source, metrics) = match message {
+            Message::Announce {} => {
+                self.expects_channel = !self.has_printed_epochs;
+                return Ok(String::new());
+            }
+            Message::Report(_) if self.has_printed_epochs => {
+                return Err(Error::Misread(
+                    "a printed metric was counted as an epoch before the first `wallaby.report`; put \
+                     `from wallaby import report` at the top of the script, so that prints are ignored".to_owned(),
+                ));
+            }
+            Message::Report(Numbers(metrics)) => {
+                (self.printed, self.caseless) = (None, None);
+                self.channel.add(metrics.clone());
+                ("wallaby.report", metrics)
+            }
+            Message::Returned(Numbers(metrics)) => {
+                if self.returns_as_epoch && self.epochs_left > 0 && self.channel.count > 0 {
+                    self.channel.add(metrics.clone());
+                }
+                ("return", self.returned.insert(metrics).clone())
+            }
+        };
+        let line = serde_json::json!(metrics).to_string();
+        self.options.trace.inspect(|trace| trace(&format!("{source}: {line}")));
+        Ok(line + "\n")
+    }
+
+    /// The program has exited successfully.
+    pub(crate) fn finish(&mut self) -> Result<(), Error> {
+        self.printed.iter_mut().chain(&mut self.caseless).for_each(Reader::finish);
+        let mut is_late = std::mem::take(&mut self.expects_channel);
+        if let Some(caseless) =
+            self.caseless.take().filter(|it| it.has_found_all() || it.error.is_some())
+        {
+            (self.printed, is_late) = (Some(caseless), true);
+        }
+        if is_late && self.printed.as_ref().is_some_and(|reader| reader.epochs.ready.len() > 1) {
+            self.warn(
+                "epochs were read only after the program exited, so none could be pruned: spell \
+                 objective.metric in the case that is printed, or call `wallaby.report`"
+                    .to_owned(),
+            );
+        }
+        self.check_printed()
+    }
+
+    fn source(&mut self) -> &mut Epochs {
+        match &mut self.printed {
+            Some(reader) if !self.expects_channel => &mut reader.epochs,
+            _ => &mut self.channel,
+        }
+    }
+
+    pub(crate) fn has_next(&mut self) -> bool {
+        !self.source().ready.is_empty()
+    }
+
+    /// The next complete epoch. A study of one epoch has only [`Reports::only_result`].
+    pub(crate) fn next(&mut self) -> Option<Metrics> {
+        let metrics = self.source().ready.pop_front()?;
+        self.has_printed_epochs |= !self.uses_channel();
+        self.epochs_left = self.epochs_left.saturating_sub(1);
+        Some(metrics)
+    }
+
+    /// The last value of each metric, for a program that has exited without an epoch.
+    pub(crate) fn only_result(&mut self) -> Result<Metrics, Error> {
+        let mut metrics = std::mem::take(&mut self.source().current);
+        metrics.extend(self.returned.clone().unwrap_or_default());
+        let Some(missing) = self.options.metrics.iter().find(|name| !metrics.contains_key(*name))
+        else {
+            return self.finite(metrics);
+        };
+        let found = metrics.into_keys().take(20).collect::<Vec<_>>().join(", ");
+        let found = if found.is_empty() { "none" } else { &found };
+        let hint = self.printed.as_ref().map(|reader| reader.hint(missing)).unwrap_or_default();
+        Err(Error::Failed(format!(
+            "the program exited without reporting {missing:?}; metrics found: {found}{hint}"
+        )))
+    }
+
+    /// A function's return value, if it has the objective.
+    pub(crate) fn returned(&mut self) -> Result<Option<Metrics>, Error> {
+        let has_objective =
+            |it: &Metrics| self.options.metrics.first().is_some_and(|name| it.contains_key(name));
+        self.returned.take().filter(has_objective).map(|it| self.finite(it)).transpose()
+    }
+
+    /// Drops NaN and infinity, which fail the trial only in a metric that the study needs.
+    pub(crate) fn finite(&self, mut metrics: Metrics) -> Result<Metrics, Error> {
+        for (name, value) in metrics.extract_if(.., |_, value| !value.is_finite()) {
+            if self.options.metrics.contains(&name) {
+                return Err(Error::Diverged(format!("{name} is {value}")));
+            }
+        }
+        Ok(metrics)
+    }
+
+    pub(crate) fn warn(&mut self, warning: String) {
+        self.warnings.insert(warning);
+    }
+
+    /// Each warning once.
+    pub(crate) fn take_warnings(&mut self) -> Vec<String> {
+        if let Some(name) = &self.channel.dropped {
+            self.warn(format!(
+                "{name:?} was reported apart from the objective and could not be assigned to an epoch; \
+                 pass both to one `wallaby.report`"
+            ));
+        }
+        let printed = self.printed.iter().flat_map(|reader| &reader.warnings);
+        self.warnings
+            .iter()
+            .chain(printed)
+            .filter(|it| self.warned.insert((*it).clone()))
+            .cloned()
+            .collect()
+    }
+}

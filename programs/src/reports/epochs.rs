@@ -1,0 +1,55 @@
+//! Groups values into epochs. An epoch is complete when it has every metric that the study needs.
+
+use crate::printed::Options;
+use std::collections::{BTreeSet, VecDeque};
+use wallaby_core::unit::Metrics;
+
+/// Bounds the journal's records.
+const METRICS_MAX: usize = 1000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Epochs {
+    required: Vec<String>,
+    /// Only the last value of each metric counts.
+    is_single: bool,
+    /// The metrics of the first epoch, which are known to come before the objective.
+    leading: BTreeSet<String>,
+    pub(crate) current: Metrics,
+    pub(crate) ready: VecDeque<Metrics>,
+    pub(crate) count: u32,
+    /// The first metric that came between two epochs, and may belong to either.
+    pub(crate) dropped: Option<String>,
+}
+
+impl Epochs {
+    pub(crate) fn new(options: &Options) -> Self {
+        Self {
+            required: options.metrics.clone(),
+            is_single: options.single_epoch,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the values of one line or report.
+    pub(crate) fn add(&mut self, values: Metrics) {
+        let is_placed =
+            self.count == 0 || self.required.iter().any(|name| values.contains_key(name));
+        for (name, value) in values {
+            let fits = self.current.len() < METRICS_MAX || self.required.contains(&name);
+            if self.current.contains_key(&name)
+                || fits && (is_placed || self.leading.contains(&name))
+            {
+                self.current.insert(name, value);
+            } else {
+                self.dropped.get_or_insert(name);
+            }
+        }
+        if !self.is_single && self.required.iter().all(|name| self.current.contains_key(name)) {
+            if self.count == 0 {
+                self.leading = self.current.keys().cloned().collect();
+            }
+            self.count += 1;
+            self.ready.push_back(std::mem::take(&mut self.current));
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Tracks the shell's quoting while a command is scanned.
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Quote {
+    Single,
+    Double,
+    Parentheses,
+    Backticks,
+    Comment,
+    /// A here-document; variables are not expanded if its delimiter was quoted.
+    Document {
+        delimiter: String,
+        expands: bool,
+    },
+}
+
+/// Where the end of a text stands.
+#[derive(Debug, Default)]
+pub(super) struct Context {
+    /// What is open, outermost first, and where its content starts.
+    pub(super) open: Vec<(Quote, usize)>,
+    pub(super) has_pipe: bool,
+}
+
+impl Context {
+    pub(super) fn at_end_of(text: &str) -> Self {
+        let (mut context, mut document) = (Self::default(), None);
+        let mut letters = text.char_indices();
+        while let Some((at, letter)) = letters.next() {
+            let (before, after) = (&text[..at], &text[at + letter.len_utf8()..]);
+            let opened = match (context.innermost(), letter) {
+                (Some(Quote::Document { delimiter, .. }), '\n')
+                    if before.lines().next_back().map(str::trim) == Some(delimiter) =>
+                {
+                    None
+                }
+                (Some(Quote::Single), '\'')
+                | (Some(Quote::Double), '"')
+                | (Some(Quote::Parentheses), ')')
+                | (Some(Quote::Backticks), '`')
+                | (Some(Quote::Comment), '\n') => None,
+                (Some(Quote::Single | Quote::Comment | Quote::Document { .. }), _) => continue,
+                (_, '\\') => {
+                    letters.next();
+                    continue;
+                }
+                (_, '`') => Some(Quote::Backticks),
+                (_, '(') if before.ends_with('$') => Some(Quote::Parentheses),
+                (Some(Quote::Double), _) => continue,
+                (_, '(') => Some(Quote::Parentheses),
+                (_, '\'') => Some(Quote::Single),
+                (_, '"') => Some(Quote::Double),
+                (_, '#') if before.is_empty() || before.ends_with(char::is_whitespace) => {
+                    Some(Quote::Comment)
+                }
+                (_, '\n') if document.is_some() => document.take(),
+                (_, '<') if before.ends_with('<') => {
+                    document = here_document(after);
+                    continue;
+                }
+                _ => {
+                    context.has_pipe |=
+                        letter == '|' && !before.ends_with('|') && !after.starts_with('|');
+                    continue;
+                }
+            };
+            match opened {
+                Some(quote) => context.open.push((quote, at + 1)),
+                None => drop(context.open.pop()),
+            }
+        }
+        context
+    }
+
+    pub(super) fn innermost(&self) -> Option<&Quote> {
+        self.open.last().map(|(quote, _)| quote)
+    }
+}
+
+fn here_document(after: &str) -> Option<Quote> {
+    let word = after.trim_start_matches('-').split_whitespace().next()?;
+    let delimiter = word.trim_matches(['\'', '"', '\\']);
+    // Otherwise it is a shift.
+    let is_word = delimiter.starts_with(|it: char| it.is_alphabetic() || it == '_');
+    is_word.then(|| Quote::Document { delimiter: delimiter.to_owned(), expands: delimiter == word })
+}

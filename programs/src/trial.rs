@@ -1,0 +1,270 @@
+//! A command or function: one process per trial, of which each unit takes one epoch. Between units
+//! the process waits in its slot, blocked in `wallaby.report` or stopped by SIGSTOP.
+
+use crate::channel::{self, Sender};
+use crate::checkpoint::Checkpoint;
+use crate::fork_server::start_python;
+use crate::machine::Lease;
+use crate::place::Place;
+use crate::process::{POLL, Process};
+use crate::reports::Reports;
+use crate::{Error, Hosting, Job, environment, interrupted, locked, template};
+use rustix::process::Signal;
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixListener;
+use std::time::{Duration, Instant};
+use wallaby_core::program::{Exit, ProgramOutput};
+use wallaby_core::unit::Metrics;
+
+/// After an unexpected exit, how long it may take for the job's SIGTERM to reach Wallaby too.
+pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
+
+/// Runs the command `$0`, and exits with 143 if the group got SIGTERM, even if the command handled it.
+/// A pipeline (`$1`) needs `pipefail`, or `| tee` would hide a crash; SIGPIPE in it is no failure.
+const WRAPPER: &str = r#"trap 'term=1' TERM
+term=
+if [ "$1" = true ] && command -v bash >/dev/null; then
+  bash --posix -o pipefail -c "$0"; code=$?; [ $code != 141 ] || code=0
+else
+  sh -c "$0"; code=$?
+fi
+[ -z "$term" ] || code=143
+exit $code"#;
+
+/// Trains the epoch after `state`, of `epochs` in total. `kind` is `command` or `function`.
+pub fn run_epoch(
+    job: &Job<'_>,
+    kind: &str,
+    state: Option<&[u8]>,
+    epochs: u32,
+) -> Result<(Vec<u8>, ProgramOutput), Error> {
+    let (hosting, machine) = (job.hosting, job.hosting.machine());
+    let before = state.map(Checkpoint::header).transpose()?.unwrap_or_default();
+    let mut output =
+        ProgramOutput { holds_slot: true, resumable: job.resumes(), ..ProgramOutput::default() };
+    if let Some(state) = state.filter(|_| before.has_ended) {
+        output.exit = Some(Exit { early: true, returned: None });
+        return Ok((state.to_vec(), output));
+    }
+    let resident = locked(&machine.residents).remove(&hosting.slot).map(|(_, it)| it);
+    let resident = resident.filter(|it| it.belongs_to(hosting) && it.epoch == before.reports);
+    let trained = (|| {
+        hosting.check_code().and(machine.check_terminating(Duration::ZERO))?;
+        let mut trial =
+            resident.map_or_else(|| TrialProcess::start(job, kind, state, epochs), Ok)?;
+        let checkpoint = trial.train(job, before, epochs, &mut output)?;
+        Ok((checkpoint, trial))
+    })();
+    let is_expected =
+        trained.is_ok() && output.exit.as_ref().is_none_or(|it| !it.early || it.returned.is_some());
+    machine.check_terminating(if is_expected { Duration::ZERO } else { SIGNAL_DELAY })?;
+    // It may have loaded the changed file.
+    hosting.check_code()?;
+    let (checkpoint, mut trial) = trained?;
+    output.warnings = trial.reports.take_warnings();
+    for warning in &output.warnings {
+        trial.process.output.log(format!("wallaby: {warning}\n").as_bytes());
+    }
+    let state = checkpoint.encode()?;
+    if !checkpoint.has_ended && checkpoint.reports < epochs {
+        locked(&machine.residents).insert(hosting.slot, (Instant::now(), trial));
+    }
+    Ok((state, output))
+}
+
+#[derive(Debug)]
+pub(crate) struct TrialProcess {
+    /// The study and the trial.
+    owner: (u64, u32),
+    /// Epochs that this process has done, or has resumed after.
+    epoch: u32,
+    reports: Reports,
+    listener: UnixListener,
+    blocked: Option<Sender>,
+    process: Process,
+    /// Dropped after the process.
+    _lease: Lease,
+}
+
+impl TrialProcess {
+    fn start(job: &Job<'_>, kind: &str, state: Option<&[u8]>, epochs: u32) -> Result<Self, Error> {
+        let hosting = job.hosting;
+        let (lease, place) = (hosting.machine().lease(job)?, Place::new(hosting)?);
+        let resumed = state
+            .filter(|_| job.resumes())
+            .map(Checkpoint::decode)
+            .transpose()?
+            .unwrap_or_default();
+        place.restore(&resumed.files)?;
+        let (listener, path) = place.socket()?;
+        let mut variables = environment::of_trial(job, &place, &lease);
+        variables.insert("WALLABY_REPORT".into(), path.into());
+        variables.insert("WALLABY_EPOCH".into(), resumed.reports.to_string().into());
+        let reports = Reports::new(job, kind == "command", epochs)?;
+        let mut process = if kind == "command" {
+            let filled = template::fill(job.text(kind), &template::with_builtins(job));
+            variables
+                .extend(filled.variables.into_iter().map(|(name, it)| (name.into(), it.into())));
+            let arguments = ["sh", "-c", WRAPPER, &filled.command, &filled.has_pipe.to_string()];
+            Process::spawn(&arguments.map(Into::into), job, place, None, variables)?
+        } else {
+            start_python(job.text(kind), job, place, None, variables)?
+        };
+        process.grace = hosting.grace();
+        let (owner, epoch) = ((hosting.study(), hosting.trial), resumed.reports);
+        Ok(Self { owner, epoch, reports, listener, blocked: None, process, _lease: lease })
+    }
+
+    pub(crate) fn belongs_to(&self, hosting: &Hosting) -> bool {
+        self.owner == (hosting.study(), hosting.trial)
+    }
+
+    fn train(
+        &mut self,
+        job: &Job<'_>,
+        before: Checkpoint,
+        epochs: u32,
+        output: &mut ProgramOutput,
+    ) -> Result<Checkpoint, Error> {
+        while self.epoch < before.reports && self.next_report(job)?.is_some() {
+            self.epoch += 1;
+            output.repeated_epochs += 1;
+        }
+        let report = self.next_report(job)?;
+        let is_early = report.is_none() && before.reports > 0;
+        let mut checkpoint = match report {
+            Some(metrics) => self.capture(metrics)?,
+            None if is_early => Checkpoint { has_ended: true, ..before },
+            None => {
+                let metrics = self.reports.only_result()?;
+                Checkpoint { reports: 1, has_ended: true, metrics, ..Checkpoint::default() }
+            }
+        };
+        if !checkpoint.has_ended && checkpoint.reports >= epochs {
+            checkpoint.has_ended = self.await_exit(job, epochs)?;
+        }
+        if checkpoint.has_ended {
+            let returned = self.reports.returned()?;
+            self.add_final_files(&mut checkpoint, returned.as_ref())?;
+            output.exit = Some(Exit { early: is_early, returned });
+            if checkpoint.reports < epochs {
+                self.reports.warn(format!(
+                    "the program exited after fewer reports than budget.epochs = {epochs}"
+                ));
+            }
+        }
+        Ok(checkpoint)
+    }
+
+    /// Runs until the next epoch is complete; `None` if the program exits successfully instead.
+    fn next_report(&mut self, job: &Job<'_>) -> Result<Option<Metrics>, Error> {
+        let mut last_active = Instant::now();
+        if !self.reports.has_next() {
+            self.process.signal(Signal::CONT);
+        }
+        loop {
+            let failure =
+                self.process.status.filter(|it| !it.success()).map(|it| self.process.failure(it));
+            match (self.reports.next(), failure) {
+                // What it printed last may come from a signal handler.
+                (_, Some(error @ Error::Interrupted(_))) | (None, Some(error)) => {
+                    return Err(error);
+                }
+                (None, None) if self.process.status.is_none() => {}
+                (report, _) => return Ok(report),
+            }
+            self.blocked.take().into_iter().for_each(Sender::release);
+            job.beat(true).and(job.hosting.machine().check_terminating(Duration::ZERO))?;
+            let is_active = self.read_output(POLL)?;
+            if let Some((message, sender)) = channel::receive(&self.listener)? {
+                self.blocked = Some(sender);
+                // Its earlier output comes first in the log.
+                self.read_output(Duration::ZERO)?;
+                let line = self.reports.add_message(message)?;
+                self.process.output.log(line.as_bytes());
+            }
+            if is_active || self.blocked.is_some() {
+                last_active = Instant::now();
+            } else if let Some(stall) = job.hosting.stall.filter(|it| last_active.elapsed() > *it) {
+                return Err(interrupted(format!(
+                    "no output and no CPU use for {stall:?} (budget.stall)"
+                )));
+            }
+        }
+    }
+
+    fn read_output(&mut self, timeout: Duration) -> Result<bool, Error> {
+        if self.process.status.is_some() {
+            return Ok(false);
+        }
+        let is_active = self.process.poll(Some(self.listener.as_fd()), timeout);
+        self.process.output.lines.iter().try_for_each(|line| self.reports.add_line(line))?;
+        if self.process.status.is_some_and(|status| status.success()) {
+            self.reports.finish()?;
+        }
+        Ok(is_active)
+    }
+
+    fn capture(&mut self, metrics: Metrics) -> Result<Checkpoint, Error> {
+        if self.blocked.is_none() {
+            self.process.signal(Signal::STOP);
+            self.read_output(Duration::ZERO)?;
+        }
+        self.epoch += 1;
+        let (metrics, files) = (self.reports.finite(metrics)?, self.process.place.kept()?);
+        if !files.is_empty() && self.reports.has_next() {
+            self.reports.warn(
+                "the program was past an epoch when its metric was read, so the kept files are from a \
+                 later one; `wallaby.report` waits until they are taken".to_owned(),
+            );
+        }
+        Ok(Checkpoint { reports: self.epoch, metrics, files, ..Checkpoint::default() })
+    }
+
+    /// After its last epoch a program may still save and return; false if it trains on instead.
+    fn await_exit(&mut self, job: &Job<'_>, epochs: u32) -> Result<bool, Error> {
+        if self.next_report(job)?.is_none() {
+            return Ok(true);
+        }
+        // One more printed value is often a final evaluation.
+        let has_exited = self.blocked.is_none() && self.next_report(job)?.is_none();
+        let outcome = if has_exited {
+            "its last report was not recorded"
+        } else {
+            "it was stopped while still reporting"
+        };
+        self.reports.warn(format!(
+            "the program reports more often than budget.epochs = {epochs}, and {outcome}; each report \
+             counts as an epoch, as `wallaby check --trial` shows"
+        ));
+        Ok(has_exited)
+    }
+
+    fn add_final_files(
+        &self,
+        checkpoint: &mut Checkpoint,
+        returned: Option<&Metrics>,
+    ) -> Result<(), Error> {
+        let mut at_report = std::mem::replace(&mut checkpoint.files, self.process.place.kept()?);
+        // Another return value describes the final files, and a print is not synchronised with any.
+        let stands = returned
+            .into_iter()
+            .flatten()
+            .all(|(name, it)| checkpoint.metrics.get(name) == Some(it));
+        if stands && self.reports.uses_channel() {
+            at_report.retain(|path, bytes| checkpoint.files.get(path) != Some(bytes));
+            checkpoint.overwritten = at_report;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for TrialProcess {
+    fn drop(&mut self) {
+        self.process.terminate(|| drop((self.blocked.take(), self.listener.accept())));
+    }
+}
+
+#[cfg(test)]
+#[path = "trial_tests.rs"]
+mod tests;

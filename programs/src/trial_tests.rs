@@ -1,0 +1,152 @@
+//! Real processes: what they report, how they fail, and what is left of them.
+
+use super::*;
+use crate::Machine;
+use std::fs;
+use wallaby_core::program::ProgramSpec;
+use wallaby_core::seed::Seed;
+use wallaby_core::value::Config;
+
+struct Trial {
+    kind: &'static str,
+    config: Config,
+    hosting: Hosting,
+    folder: tempfile::TempDir,
+    epochs: u32,
+    state: Option<Vec<u8>>,
+}
+
+impl Trial {
+    fn command(command: &str, epochs: u32) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let config = [
+            ("command", command),
+            ("function", "train.py:f"),
+            ("folder", folder.path().to_str().unwrap()),
+        ];
+        let config = config.map(|(name, value)| (name.to_owned(), value.into())).into();
+        let (machine, spec) =
+            (Some(Machine::new(Default::default(), 0, None)), Some(ProgramSpec::default()));
+        let hosting =
+            Hosting { metrics: vec!["loss".to_owned()], machine, spec, ..Hosting::default() };
+        Self { kind: "command", config, hosting, folder, epochs, state: None }
+    }
+
+    fn python(kind: &'static str, script: &str, epochs: u32) -> Self {
+        let trial = Self { kind, ..Self::command("python3 train.py", epochs) };
+        fs::write(trial.folder.path().join("train.py"), script).unwrap();
+        trial
+    }
+
+    /// It is cancelled once the file `stop` exists.
+    fn epoch(&mut self) -> Result<(Checkpoint, ProgramOutput), Error> {
+        let heartbeat = &|_| !self.folder.path().join("stop").exists();
+        let job = Job {
+            config: &self.config,
+            seed: Seed::of_study(1),
+            hosting: &self.hosting,
+            heartbeat,
+        };
+        let (state, output) = run_epoch(&job, self.kind, self.state.as_deref(), self.epochs)?;
+        Ok((Checkpoint::decode(self.state.insert(state)).unwrap(), output))
+    }
+
+    fn loss(&mut self) -> f64 {
+        self.epoch().unwrap().0.metrics["loss"]
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.folder.path().join(name)).unwrap()
+    }
+}
+
+#[test]
+fn with_one_epoch_the_last_value_counts_and_the_exact_case_wins() {
+    assert_eq!(Trial::command("echo loss: nan; echo final loss=2; echo Loss: 3", 1).loss(), 2.0);
+    assert_eq!(Trial::command("printf 'Loss: 3'", 1).loss(), 3.0);
+}
+
+#[test]
+fn a_report_waits_for_its_files_whatever_is_printed() {
+    let script = "import sys, wallaby\ndef f(config):\n    for n in range(1, 31):\n        print('loss: 99')\n        \
+                  sys.stderr.write('\\r50%|')\n        (wallaby.folder() / 'a').write_text(str(n))\n        \
+                  wallaby.report(loss=n)\n    (wallaby.folder() / 'a').write_text('end')\nif __name__ == '__main__': f(0)";
+    for kind in ["command", "function"] {
+        let mut trial = Trial::python(kind, script, 30);
+        for epoch in 1..=30 {
+            let (checkpoint, output) = trial.epoch().unwrap();
+            assert_eq!((checkpoint.metrics["loss"], output.warnings.len()), (epoch.into(), 0));
+            assert_eq!(checkpoint.files["a"] == b"end", epoch == 30);
+            assert_eq!(checkpoint.into_epoch_files()["a"], epoch.to_string().as_bytes());
+        }
+    }
+}
+
+#[test]
+fn an_early_return_is_no_epoch() {
+    let mut trial = Trial::python(
+        "function",
+        "import wallaby\ndef f(c):\n    wallaby.report(loss=1)\n    return 5",
+        3,
+    );
+    assert_eq!(trial.loss(), 1.0);
+    let (checkpoint, output) = trial.epoch().unwrap();
+    let returned = Some([("loss".to_owned(), 5.0)].into());
+    assert_eq!((checkpoint.reports, output.exit), (1, Some(Exit { early: true, returned })));
+}
+
+#[test]
+fn a_restart_resumes_or_counts_the_repeated_epochs() {
+    let script = "import os, wallaby\nfor n in range(int(os.environ['WALLABY_EPOCH']), 9):\n    \
+                  print(n, end='', file=open(wallaby.folder() / 'a', 'a'))\n    wallaby.report(loss=n)";
+    for (resumes, repeated) in [(true, 0), (false, 2)] {
+        let mut trial = Trial::python("command", script, 3);
+        trial.config.insert("resumes".to_owned(), resumes.into());
+        assert_eq!([trial.loss(), trial.loss()], [0.0, 1.0]);
+        trial.hosting.machine().vacate(0);
+        let (checkpoint, output) = trial.epoch().unwrap();
+        assert_eq!((&*checkpoint.files["a"], output.repeated_epochs), (&b"012"[..], repeated));
+        assert!(
+            output.warnings[0].contains("stopped while still reporting") && output.exit.is_none()
+        );
+    }
+}
+
+#[test]
+fn signals_are_retried_and_errors_are_final() {
+    let error = |command| Trial::command(command, 1).epoch().unwrap_err();
+    for killed in [
+        "echo loss: 1; sh -c 'kill -9 $$' && true",
+        "sh -c 'echo loss: 1; kill -9 $$' | cat",
+        "exit 143",
+        "trap 'exit 0' TERM; echo loss: 1; kill -TERM 0",
+        "echo 'worker (pid 1) is killed by signal: Killed.'; exit 1",
+    ] {
+        assert!(matches!(error(killed), Error::Interrupted(_)), "{killed}");
+    }
+    let traceback =
+        "echo '  File \"train.py\", line 7, in step'; echo ValueError: no; echo bye; exit 3";
+    assert_eq!(
+        error(traceback),
+        Error::Failed("exit status: 3: ValueError: no (train.py, line 7)".to_owned())
+    );
+    assert!(
+        error("echo val_loss: 1")
+            .to_string()
+            .contains("found: val_loss; the name appears in \"val_loss: 1\"")
+    );
+    assert_eq!(error("echo loss: nan"), Error::Diverged("loss is NaN".to_owned()));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_cancelled_program_gets_sigterm_and_time_and_then_nothing_is_left() {
+    let command = "trap 'sleep 0.1; echo yes > saved; exit' TERM; \
+                   env -i setsid sh -c 'trap \"\" TERM; echo $$ > pid; touch stop; exec sleep 1000' & wait";
+    let mut trial = Trial::command(command, 1);
+    trial.hosting.spec = Some(ProgramSpec { grace_seconds: Some(3), ..ProgramSpec::default() });
+    assert_eq!(trial.epoch().unwrap_err(), Error::Stopped);
+    assert_eq!(trial.read("saved"), "yes\n");
+    let stat = fs::read_to_string(format!("/proc/{}/stat", trial.read("pid").trim()));
+    assert!(stat.map_or(true, |stat| stat.contains(") Z")), "it still runs");
+}

@@ -1,0 +1,107 @@
+//! `wallaby check --trial`: runs a study's first trial with the real units, in a temporary folder.
+
+use crate::cli::{report, show};
+use crate::error::Error;
+use crate::launch::{THIS_NODE, Understood, workbench};
+use crate::recorded::facts_of;
+use crate::scratch::Scratch;
+use std::sync::Arc;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::workbench::Workbench;
+use wallaby_core::engine::{Start, Try, first_config};
+use wallaby_core::hop::open_steps;
+use wallaby_core::ids::{Fence, Moment, SlotId, Term, TrialId};
+use wallaby_core::record::{Commit, Decision, End, Entry, Record};
+use wallaby_core::spec::Order;
+use wallaby_core::study::Study;
+use wallaby_core::unit::{Failure, Unit};
+use wallaby_train::{Progress, Registry};
+
+const TRIAL: TrialId = TrialId(0);
+
+/// So much of the log is shown after a failure.
+const TAIL_LINES: usize = 30;
+
+pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Error> {
+    let scratch = Scratch::new(&std::env::temp_dir())?;
+    let prepared = understood.prepare(scratch.path())?;
+    let (creation, blobs) =
+        (&prepared.creation, Arc::new(BlobStore::open(&scratch.join("blobs"))?));
+    prepared.store(&blobs)?;
+    let mut bench = workbench(creation, &prepared.file, &facts_of(creation)?, blobs, registry)?;
+    bench.hosting.log = Some(scratch.path().to_owned());
+    bench.hosting.trace = Some(|line| show(&format!("    {line}\n")));
+    let mut study = Study::new(creation.clone());
+    let config = first_config(&study)
+        .ok_or_else(|| Error::Unfit("search.space has no valid configuration".to_owned()))?;
+    let searched =
+        config.iter().filter(|(name, _)| creation.spec.search.space.domains.contains_key(*name));
+    show(&format!("\n{TRIAL}: {}\n", assignments(searched)));
+    record(&mut study, Record::TrialProposed { trial: TRIAL, config, from: None });
+    if let Err(failure) = train(&mut study, &bench) {
+        let log = std::fs::read(scratch.join("trial-0.txt")).unwrap_or_default();
+        let log = String::from_utf8_lossy(&log);
+        let tail = log.lines().skip(log.lines().count().saturating_sub(TAIL_LINES));
+        tail.for_each(|line| show(&format!("  | {line}\n")));
+        return Err(Error::CheckFailed(format!("{TRIAL} failed: {failure}")));
+    }
+    study.warnings.keys().for_each(|warning| report(&format!("warning: {warning}")));
+    if creation.spec.keeps_slots() && creation.spec.budget.epochs == 1 {
+        show("budget.epochs is 1, so the last value counts\n");
+    }
+    show(&match study.best() {
+        Some((_, best)) => format!(
+            "ranked by {} = {} ({})\n",
+            creation.spec.objective.metric, best.value, best.epoch
+        ),
+        None => "not ranked: it breaks objective.limits\n".to_owned(),
+    });
+    Ok(())
+}
+
+fn assignments<'a>(pairs: impl Iterator<Item = (&'a String, impl std::fmt::Display)>) -> String {
+    pairs.map(|(name, value)| format!("{name} = {value}")).collect::<Vec<_>>().join(", ")
+}
+
+fn record(study: &mut Study, record: Record) {
+    study.apply(&Entry { at: Moment(0), record }).expect("one trial's records are in order");
+}
+
+fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
+    let epochs = study.creation.spec.budget.epochs;
+    let (slot, fence) = (SlotId { node: THIS_NODE, index: 0 }, Fence { term: Term(0), attempt: 0 });
+    loop {
+        let trial = &study.trials[0];
+        let step = open_steps(Order::Rotation, TRIAL, &trial.visited, study.partitions())[0];
+        let (unit, input) = (Unit { trial: TRIAL, epoch: trial.epoch, step }, trial.last_state);
+        let (attempt, config) = (Try { slot, unit, fence, input }, trial.config.clone());
+        let start =
+            Start { attempt, source: None, config, closes_epoch: false, epochs: Some(epochs) };
+        let output = bench.execute(&start, &Progress::default())?;
+        // Only saves space: the whole folder is removed at the end.
+        let _ = input.filter(|it| *it != output.state).map(|it| bench.blobs.remove(&it));
+        record(
+            study,
+            Record::UnitCommitted(Commit { unit, fence, slot, started: Moment(0), output }),
+        );
+        let trial = &study.trials[0];
+        if let Some(result) = trial.results.last().filter(|_| trial.undecided) {
+            show(&format!("  {}: {}\n", unit.epoch, assignments(result.metrics.iter())));
+        }
+        if trial.exit.as_ref().is_some_and(|it| it.early || trial.undecided)
+            || trial.last_epoch().0 >= epochs
+        {
+            record(study, Record::TrialEnded { trial: TRIAL, end: End::Completed });
+            return Ok(());
+        } else if trial.undecided {
+            record(
+                study,
+                Record::EpochDecided {
+                    trial: TRIAL,
+                    epoch: unit.epoch,
+                    decision: Decision::Continue,
+                },
+            );
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The keys for users' own code: `[resources]`, `[code]`, `objective.pattern` and `budget.grace_period`.
+
+use super::budget_section::duration;
+use super::field::Field;
+use super::memory_size::bytes_of;
+use super::node::{Content, Table};
+use super::overrides::inner;
+use super::report::Report;
+use super::section::Section;
+use serde_json::{Map, Value as Json, json};
+use wallaby_core::program::ProgramSpec;
+use wallaby_core::resources::{Request, WHOLE_GPU};
+use wallaby_programs::printed::Pattern;
+use wallaby_programs::project::Rules;
+
+const COUNT_MAX: u32 = 4096;
+const GRACE_SECONDS_MAX: u64 = 3600;
+
+/// How a study's program runs.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ProgramSections {
+    /// `command`, `function`, `class` or `worker`.
+    pub(crate) kind: &'static str,
+    pub(crate) spec: ProgramSpec,
+    pub(crate) rules: Rules,
+    pub(crate) snapshot: bool,
+}
+
+/// `None` for built-in models, which take none of these keys.
+pub(super) fn check(
+    root: &Table,
+    kind: Option<&'static str>,
+    report: &mut Report,
+) -> Option<ProgramSections> {
+    for name in ["resources", "code"] {
+        Section::of(root, name, report).refuse_unknown(report);
+    }
+    let keeps_slots = matches!(kind, Some("command" | "function"));
+    let own = (kind.is_some(), "model.command, function, class or worker");
+    let mut keys = Keys { root, report };
+    let resources = Request {
+        milligpus: keys.read("resources.gpus", own, milligpus),
+        cpus: keys.read("resources.cpus", own, |it, report| it.whole(1..=COUNT_MAX, report)),
+        memory: keys.read("resources.memory", own, bytes_of),
+    };
+    let [include, exclude] = ["code.include", "code.exclude"].map(|key| {
+        keys.read(key, own, |it, report| texts(it, "glob patterns", Rules::check, report))
+            .unwrap_or_default()
+    });
+    let snapshot = keys.read("code.snapshot", own, |it, report| it.flag(report)).unwrap_or(false);
+    let patterns =
+        keys.read("objective.pattern", (kind == Some("command"), "model.command"), |it, report| {
+            texts(it, "a regular expression", |text| Pattern::new(text).map(drop), report)
+        });
+    let grace_seconds =
+        keys.read("budget.grace_period", (keeps_slots, "model.command or function"), grace_seconds);
+    let spec = ProgramSpec {
+        resources,
+        patterns: patterns.unwrap_or_default(),
+        grace_seconds,
+        keeps_slots,
+    };
+    Some(ProgramSections { kind: kind?, spec, rules: Rules { include, exclude }, snapshot })
+}
+
+struct Keys<'a> {
+    root: &'a Table,
+    report: &'a mut Report,
+}
+
+impl Keys<'_> {
+    fn read<T>(
+        &mut self,
+        key: &str,
+        (applies, models): (bool, &str),
+        read: impl Fn(&Field<'_>, &mut Report) -> Option<T>,
+    ) -> Option<T> {
+        let (section, name) = key.split_once('.')?;
+        let field = Field { key: key.to_owned(), node: inner(self.root, &[section])?.get(name)? };
+        let value = read(&field, self.report)?;
+        if !applies {
+            field.wrong(
+                format!("has no effect on this model, expected it only with {models}"),
+                self.report,
+            );
+        }
+        Some(value)
+    }
+}
+
+fn milligpus(field: &Field<'_>, report: &mut Report) -> Option<u32> {
+    let gpus = match field.node.content {
+        Content::Int(count) => count as f64,
+        Content::Float(share) => share,
+        _ => f64::NAN,
+    };
+    let is_valid = (0.01..1.0).contains(&gpus)
+        || gpus.fract() == 0.0 && (0.0..=COUNT_MAX.into()).contains(&gpus);
+    if !is_valid {
+        field.wrong("expected 0, a share of one GPU such as 0.5, or whole GPUs", report);
+    }
+    // Rounded down, so that six sixths fit.
+    is_valid.then(|| (gpus * f64::from(WHOLE_GPU) + 1e-6) as u32)
+}
+
+fn grace_seconds(field: &Field<'_>, report: &mut Report) -> Option<u32> {
+    let seconds = duration(field, report)?;
+    if seconds > GRACE_SECONDS_MAX {
+        field.wrong("expected at most \"1h\"", report);
+    }
+    u32::try_from(seconds).ok()
+}
+
+fn texts(
+    field: &Field<'_>,
+    expected: &str,
+    check: impl Fn(&str) -> Result<(), String>,
+    report: &mut Report,
+) -> Option<Vec<String>> {
+    let valid = field.items().filter_map(|item| {
+        let text = item.text(expected, report)?;
+        check(text).map_err(|problem| item.wrong(problem, report)).ok().map(|()| text.to_owned())
+    });
+    Some(valid.collect::<Vec<_>>()).filter(|valid| !valid.is_empty())
+}
+
+impl ProgramSections {
+    /// The canonical `[resources]` and `[code]`. Defaults are omitted, which keeps old fingerprints.
+    pub(super) fn canonical(&self) -> [Map<String, Json>; 2] {
+        let Request { milligpus, cpus, memory } = self.spec.resources;
+        let gpus = milligpus.map(|it| f64::from(it) / f64::from(WHOLE_GPU));
+        let resources = [("gpus", json!(gpus)), ("cpus", json!(cpus)), ("memory", json!(memory))];
+        let code = [
+            ("include", json!(self.rules.include)),
+            ("exclude", json!(self.rules.exclude)),
+            ("snapshot", json!(self.snapshot)),
+        ];
+        [resources, code].map(|keys| {
+            let stated = keys
+                .into_iter()
+                .filter(|(_, value)| ![Json::Null, json!([]), json!(false)].contains(value));
+            stated.map(|(key, value)| (key.to_owned(), value)).collect()
+        })
+    }
+}
