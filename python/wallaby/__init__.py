@@ -7,7 +7,7 @@ that a study runs.
 from .loop import Loop, Trial
 from .models import Rows, TorchModel
 from .process import StudyFailed
-from .programs import folder, report
+from .programs import announce_if_importer_reports, context, folder, report
 from .study import Best, Study, run
 
 __all__ = [
@@ -18,7 +18,10 @@ __all__ = [
     "StudyFailed",
     "TorchModel",
     "Trial",
+    "context",
     "folder",
     "report",
     "run",
 ]
+
+announce_if_importer_reports()

@@ -1,9 +1,11 @@
 """For classes that are trained partition by partition: the rows they are given, a network in PyTorch that
 needs only a method `build`, and the file that keeps its state."""
 
+import functools
 import json
 import math
 import mmap
+import os
 import struct
 from collections.abc import Iterator
 from typing import Any, Optional
@@ -108,6 +110,16 @@ class TorchModel:
     net: Any
     optimizer: Any
 
+    @functools.cached_property
+    def device(self) -> Any:
+        """The trial's GPU, or else the CPU. Modules and tensors that `build` sets are moved there."""
+        import torch
+
+        has_gpu = os.environ.get("WALLABY_GPUS", "0") != "0"
+        if has_gpu and not torch.cuda.is_available():
+            print("wallaby: this trial has a GPU, but this PyTorch cannot use it; training on the CPU")
+        return torch.device("cuda" if has_gpu and torch.cuda.is_available() else "cpu")
+
     def build(self, config: dict[str, Any], data: dict[str, Any]) -> None:
         raise NotImplementedError("expected a method build that makes self.net and self.optimizer")
 
@@ -151,7 +163,9 @@ class TorchModel:
         state = _read_state(path)
         for name, part in self._parts().items():
             part.load_state_dict(state.pop(name))
-        vars(self).update(state)
+        for name, value in state.items():
+            device = getattr(vars(self).get(name), "device", None)
+            vars(self)[name] = value.to(device) if device and hasattr(value, "to") else value
 
     def answering(self) -> "TorchModel":
         """The same, with layers such as dropout as they are when it answers."""
@@ -175,6 +189,28 @@ class TorchModel:
         for part in self._parts().values():
             if hasattr(part, "train"):
                 part.train(training)
+
+
+def move_to_device(model: TorchModel) -> None:
+    """Moves what `build` has left on the CPU, unless it has chosen a device itself. Parameters keep their
+    identity, so optimizers stay valid."""
+    import torch
+
+    if "device" in vars(model) and str(model.device) == "cpu" or os.environ.get("WALLABY_GPUS", "0") == "0":
+        return
+    device = model.device
+    for name, part in list(vars(model).items()):
+        if isinstance(part, torch.nn.Module) and all(it.device.type == "cpu" for it in part.parameters()):
+            part.to(device)
+        elif isinstance(part, torch.Tensor) and part.device.type == "cpu":
+            if part.requires_grad:
+                part.data = part.data.to(device)
+            else:
+                setattr(model, name, part.to(device))
+    for part in vars(model).values():
+        if isinstance(part, torch.optim.Optimizer) and part.state:
+            # Loading puts state that exists from the start, such as Adagrad's, beside its parameters.
+            part.load_state_dict(part.state_dict())
 
 
 def _is_plain(value):
@@ -242,7 +278,8 @@ def _read_state(path):
                 kind, shape = getattr(torch, value["kind"]), value["shape"]
                 data = torch.from_numpy(arrays[at].copy())
                 whole = data.view(kind).reshape(shape) if len(data) else torch.empty(shape, dtype=kind)
-                read[at] = whole.to(value.get("device", "cpu"))
+                device = value.get("device", "cpu")
+                read[at] = whole if device == "cuda" and not torch.cuda.is_available() else whole.to(device)
             return read[at]
         ((kind, inner),) = value.items()
         if kind == "dict":

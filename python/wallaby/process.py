@@ -17,7 +17,11 @@ from typing import Any, Callable, NoReturn, Optional
 from . import worker
 
 # What ends the program when this process is gone: then the pipe ends that it reads.
-_KEEPER = 'read -r _; kill -KILL "$0"'
+# After SIGTERM to the whole job, it first leaves the trials their default grace period.
+_KEEPER = """trap 'left=120' TERM; left=0; read -r _
+while [ $left -gt 0 ]; do kill -0 "$0" 2>/dev/null || exit; sleep 0.1; left=$((left - 1)); done
+kill -KILL "$0"
+"""
 
 _PRINTED = (1, 2)
 
@@ -48,9 +52,8 @@ def words_of(errors: str) -> str:
 def can_copy() -> bool:
     """Whether copies of this process can compute. What is on a graphics card, and threads of some libraries,
     are not copied."""
-    torch = sys.modules.get("torch")
-    uses_card = torch is not None and torch.cuda.is_initialized()
-    return sys.platform == "linux" and not uses_card and not {"jax", "tensorflow"} & sys.modules.keys()
+    has_threads = {"jax", "tensorflow"} & sys.modules.keys()
+    return sys.platform == "linux" and not has_threads and not worker.has_touched_gpu()
 
 
 class Program(subprocess.Popen):
@@ -179,6 +182,7 @@ class _Copies:
             for wire in [self.listener, *self.wires]:
                 wire.detach()
             worker.take_over(order, files)
+            signal.set_wakeup_fd(-1)
             sys.stdin = open(os.devnull)
             sys.stdout, sys.stderr = (open(printed, "w", buffering=1, closefd=False) for printed in _PRINTED)
             worker.use_one_thread()
@@ -215,7 +219,8 @@ class _Wire:
         process = worker.copy()
         if process == 0:
             self.copies.become(order, files)
-        os.close(files[0])
+        for file in files:
+            os.close(file)
         return {"process": process}
 
 

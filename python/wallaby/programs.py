@@ -1,43 +1,110 @@
-"""For functions and scripts that a study runs: what they say, and where they keep files."""
+"""For the code of a trial: reporting metrics, keeping files, and finding out where it runs."""
 
 import json
-import math
 import os
 import pathlib
+import socket
+import sys
 import tempfile
-from typing import Any, Optional
+import types
+from typing import Any, NamedTuple, Optional
 
-# Before what is told, so that it is not mixed up with what is printed.
-_TOLD = "\x1e"
 
-# Whether anything was.
-has_reported = False
+class Context(NamedTuple):
+    """The running trial. Outside a study, all numbers are 0."""
+
+    trial: int
+    slot: int
+    #: Below 2**31, which every library accepts.
+    seed: int
+    #: Epochs that were complete when this process started.
+    epoch: int
+    gpus: int
+
+
+def context() -> Context:
+    """The trial's number, slot and seed, the epoch to resume after, and the number of its GPUs."""
+    if "WALLABY_FORKS" in os.environ:
+        raise LookupError("only a trial has a context")
+    return Context(*(int(os.environ.get(f"WALLABY_{name.upper()}", 0)) % 2**31 for name in Context._fields))
 
 
 def report(*values: Any, **metrics: Any) -> None:
-    """The metrics of one epoch, by their names. A study may stop the trial here."""
-    global has_reported
-    if values:
+    """Records one epoch: `report(accuracy=0.9)` or `report({"val loss": 0.2})`.
+
+    Returns once the metrics and the files in `folder()` are stored, and not at all if the trial is pruned. In
+    distributed training only rank 0 is heard. Outside a study it prints the metrics.
+    """
+    if len(values) > 1 or not all(isinstance(value, dict) for value in values):
         raise TypeError("report wants names, such as report(accuracy=0.9); it counts the epochs itself")
-    numbers = {name: float(value) for name, value in metrics.items() if number(value) is not None}
-    if not numbers:
-        raise TypeError(f"{metrics} has no number, expected one, such as accuracy=0.9")
-    has_reported = True
-    # JSON has no infinity.
-    told = {name: value if math.isfinite(value) else repr(value) for name, value in numbers.items()}
-    print((_TOLD if "WALLABY_CONFIG" in os.environ else "") + json.dumps(told), flush=True)
+    found = numbers({**(values[0] if values else {}), **metrics})
+    if not found:
+        raise TypeError(f"{metrics or values} has no number, expected one, such as accuracy=0.9")
+    if "WALLABY_FORKS" in os.environ:
+        raise LookupError("only a trial can report")
+    if _rank() == 0 and not send("report", found):
+        print(json.dumps(found), flush=True)
+
+
+def send(kind: str, metrics: dict[str, float]) -> bool:
+    """Sends a message and waits for its acknowledgement; False outside a trial."""
+    path = os.environ.get("WALLABY_REPORT")
+    if not path:
+        return False
+    # As strings, because JSON has no NaN.
+    message = json.dumps({kind: {name: repr(value) for name, value in metrics.items()}}) + "\n"
+    with socket.socket(socket.AF_UNIX) as channel:
+        channel.settimeout(None)
+        channel.connect(path)
+        try:
+            channel.sendall(message.encode())
+            if channel.recv(16):
+                return True
+        except ConnectionError:
+            pass
+    # The trial is over, and this process has handled or ignored its SIGTERM.
+    raise SystemExit(143)
+
+
+def announce_if_importer_reports() -> None:
+    """Tells the study not to count prints as epochs, if the module that imports this package uses `report`."""
+    frame: Optional[types.FrameType] = sys._getframe()
+    while frame and frame.f_globals.get("__name__", "").partition(".")[0] in _IMPORTING:
+        frame = frame.f_back
+    if frame and _mentions(frame.f_code, "report"):
+        send("announce", {})
+
+
+_IMPORTING = ("wallaby", "importlib", "_frozen_importlib", "_frozen_importlib_external")
+
+
+def _mentions(code: types.CodeType, name: str) -> bool:
+    inner = (constant for constant in code.co_consts if isinstance(constant, types.CodeType))
+    return name in code.co_names or any(_mentions(each, name) for each in inner)
+
+
+def _rank() -> int:
+    distributed = sys.modules.get("torch.distributed")
+    if distributed and distributed.is_available() and distributed.is_initialized():
+        return int(distributed.get_rank())
+    return int(os.environ.get("RANK", 0)) if "TORCHELASTIC_RUN_ID" in os.environ else 0
+
+
+def numbers(metrics: dict[Any, Any]) -> dict[str, float]:
+    """The scalar values of a dictionary."""
+    return {str(name): found for name, value in metrics.items() if (found := number(value)) is not None}
 
 
 def number(value: Any) -> Optional[float]:
-    """None for what is no number: a study has no use for it."""
+    """None for anything but a scalar."""
     try:
-        return None if isinstance(value, str) else float(value)
-    except (TypeError, ValueError):
+        return None if isinstance(value, str) else float(value.detach() if hasattr(value, "detach") else value)
+    except (TypeError, ValueError, RuntimeError):
         return None
 
 
 def folder() -> pathlib.Path:
-    """Files in this folder are there again if the trial goes on later, or elsewhere."""
+    """The trial's checkpoint folder. It is stored with each report, and restored if `model.resumes` is set."""
     if "WALLABY_FORKS" in os.environ:
         raise LookupError("only a trial has a folder")
     if "WALLABY_FOLDER" not in os.environ:

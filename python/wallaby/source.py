@@ -59,9 +59,8 @@ def load(place: str) -> Any:
 # ---- what it consists of --------------------------------------------------------------------
 
 
-def identity(thing: Callable) -> str:
-    """A text that is another one once the code is another one: what it does, the values that it uses, and the
-    modules that lie beside it."""
+def format_2_identity(thing: Callable) -> str:
+    """How 304e11b named studies. Frozen: it misses some changes, and serves only to find those studies."""
     whole = hashlib.sha256()
     modules = sorted(local_modules().items())
     # Also what was set there since.
@@ -179,11 +178,35 @@ def script_of(thing: Callable) -> tuple[str, dict[str, bytes]]:
     """A script that defines `thing` under its name, and the files that it reads from its own folder."""
     name = name_of(thing)
     script = _Script(vars(sys.modules["__main__"]), name)
-    script.add(name, thing)
+    try:
+        script.add(name, thing)
+    except NotMovable as error:
+        return _cloudpickled(name, thing, error)
     if script.files:
         script.imports.add("import pathlib, pickle")
     parts = ["\n".join(sorted(script.imports, key=lambda line: ("__future__" not in line, line))), *script.parts]
     return "\n\n".join(parts) + "\n", script.files
+
+
+def _cloudpickled(name: str, thing: Callable, why: NotMovable) -> tuple[str, dict[str, bytes]]:
+    """Closures and lambdas have no text of their own."""
+    if not importlib.util.find_spec("cloudpickle"):
+        raise NotMovable(f"{why}; or `pip install cloudpickle`") from None
+    try:
+        content = importlib.import_module("cloudpickle").dumps(thing)
+    except Exception:
+        raise why from None
+    read = f'pickle.loads(pathlib.Path(__file__).with_name("{name}.pickle").read_bytes())'
+    return f"import pathlib, pickle\n\n{name} = {read}\n", {f"{name}.pickle": content}
+
+
+def refuse_stale(paths: list[str]) -> None:
+    """Fails if one of these files, which have changed since the study started, was imported."""
+    files = (getattr(module, "__dict__", {}).get("__file__") for module in list(sys.modules.values()))
+    stale = {os.path.realpath(path) for path in paths if path}
+    for file in files if stale else ():
+        if isinstance(file, str) and os.path.realpath(file) in stale:
+            raise ImportError(f"{file} has changed since the study started; the run's code/ has the original")
 
 
 class _Script:
@@ -215,6 +238,8 @@ class _Script:
             self.parts.append(f"{name} = {read}")
 
     def _defined(self, name, value):
+        if "<locals>" in value.__qualname__:
+            raise NotMovable(f"{self.wanted} needs {value.__qualname__}: define it outside of other functions")
         text = self._text_of(value)
         for other in _globals_in(text):
             if other in self.world:

@@ -14,6 +14,7 @@ import tempfile
 from typing import Any, Callable, Optional, Union
 
 from . import source
+from .identity import Walk, identity
 from .models import Rows, TorchModel
 from .process import StudyFailed, can_copy, follow, output_of
 from .progress import Progress
@@ -51,6 +52,7 @@ def run(
     settings: Optional[dict[str, Any]] = None,
     folder: Union[str, os.PathLike] = "runs",
     cluster: Optional[str] = None,
+    resources: Optional[dict[str, Any]] = None,
 ) -> "Study":
     """Searches for the best configuration, and gives back the study with all results.
 
@@ -68,6 +70,7 @@ def run(
     settings: any other key of a study file, such as `{"data.partitions": 4}`.
     folder: where runs are kept.
     cluster: the folder or the configuration file of a cluster that is to do the work.
+    resources: what one trial needs, such as `{"gpus": 0.5, "cpus": 2, "memory": "8GB"}`.
     """
     keys = {
         "objective.metric": metric,
@@ -78,16 +81,21 @@ def run(
         "search.policy": policy,
         "run.slots": slots,
         "study.seed": seed,
+        **{f"resources.{key}": value for key, value in (resources or {}).items()},
     }
     plan = Plan(name or _usual_name(model, data), space or {}, {**keys, **(settings or {})})
     plan.set_model(model, is_sent=cluster is not None)
     plan.set_data(data, target)
     study, arguments = plan.prepare(pathlib.Path(folder), cluster)
-    study._code = model if callable(model) else None
+    if callable(model):
+        study._code, study._forked, study._identity = model, plan.copied, plan.code_marks[0]
     progress = Progress(str(study.path))
     try:
         if cluster:
-            follow([*arguments, "--json"] if arguments[0] == "submit" else arguments, progress.take, progress.warn)
+            if arguments:
+                follow(
+                    [*arguments, "--json"] if arguments[0] == "submit" else arguments, progress.take, progress.warn
+                )
             arguments = ["watch", str(study.path), "--cluster", cluster]
         follow([*arguments, "--json"], progress.take, progress.warn, plan.copied)
     except KeyboardInterrupt:
@@ -121,6 +129,9 @@ class Plan:
         self.copied: Optional[Callable] = None
         # Of what the study file does not say, and what makes it another study.
         self.marks: list[Any] = []
+        # The same of the code, and how format 2 identified it.
+        self.code_marks: list[Any] = []
+        self.format_2_marks: list[Any] = []
         # Where code is, which is the same code elsewhere.
         self.places: dict[str, Any] = {}
         self.document: dict[str, Any] = {}
@@ -150,42 +161,60 @@ class Plan:
         elif isinstance(model, str) and not model.isidentifier():
             self._table("model")["command"] = model
             self.places["folder"] = os.getcwd()
-            # Of its scripts those that it names.
-            self.marks += [_stamp(word) for word in model.split() if os.path.isfile(word)]
+            self.code_marks = self._sources_of_command()
+            self.format_2_marks = [_stamp(word) for word in model.split() if os.path.isfile(word)]
         else:
             self._table("model")["family"] = model
 
+    def _sources_of_command(self) -> list[Any]:
+        # Only the model counts here; a cluster may have resources that this machine lacks.
+        document = {**self.document, "resources": {}, "model": {**self.document["model"], **self.places}}
+        document["search"] = {**document.get("search", {}), "known": []}
+        with tempfile.TemporaryDirectory() as folder:
+            file = pathlib.Path(folder, "study.json")
+            file.write_text(json.dumps(document, default=_plain))
+            paths = json.loads(output_of(["check", str(file), "--json"]))["code"]
+        return [(path, hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()) for path in paths]
+
     def _set_callable(self, model, is_sent):
         kind, name = ("class" if isinstance(model, type) else "function"), source.name_of(model)
-        self.marks += [source.identity(model), kind]
+        walk = Walk(model)
+        self.code_marks, self.format_2_marks = [walk.hash.hexdigest()], [source.format_2_identity(model)]
+        self.marks.append(kind)
+        # Naming these files makes the study track them.
+        imported = f"\n_IMPORTED = {sorted(walk.files)}\n"
+        # A fork is limited to one thread.
+        wants_threads = self.document.get("resources", {}).get("cpus", 1) != 1
         if kind == "function":
             # What one epoch is, is another thing if there are several.
             self.marks.append(self.document.get("budget", {}).get("epochs", 1) > 1)
-        if not is_sent and can_copy():
+        if not is_sent and not wants_threads and can_copy():
             self.copied = model
         try:
             # Functions of this process need no script: nobody asks them for anything later.
             if self.copied and kind == "function":
-                return self.set_code(kind, name, _ELSEWHERE.format(name=name))
+                return self.set_code(kind, name, _ELSEWHERE.format(name=name) + imported)
             text, files = source.script_of(model)
         except source.NotMovable:
             if not self.copied:
                 raise
-            return self.set_code(kind, name, _ELSEWHERE.format(name=name))
+            return self.set_code(kind, name, _ELSEWHERE.format(name=name) + imported)
         if not is_sent:
             places = [os.path.abspath(place) for place in sys.path]
             text = f"import sys\n\nsys.path += [it for it in {places} if it not in sys.path]\n\n{text}"
             self.places["folder"] = os.getcwd()
-        elif files:
-            names = ", ".join(name.removesuffix(".pickle") for name in files)
-            raise source.NotMovable(
-                f"{name} uses {names} of this process, which does not go to a cluster: give a table as `data`, or "
-                f"make it inside {name}"
-            )
         else:
             for module, code in source.local_modules().values():
                 place = module.__name__.replace(".", "/") + ("/__init__" if hasattr(module, "__path__") else "")
                 self.files[f"{place}.py"] = code.encode()
+            for file in map(pathlib.Path, walk.files):
+                roots = [os.path.abspath(it) for it in sys.path if file.is_relative_to(os.path.abspath(it))]
+                self.files[os.path.relpath(file, max(roots, key=len))] = file.read_bytes()
+            for pattern in _listed(self.document.get("code", {}).get("include", [])):
+                found = pathlib.Path().glob(pattern if "/" in pattern.rstrip("/") else f"**/{pattern}")
+                for file in (each for path in found for each in (path, *path.rglob("*"))):
+                    if file.is_file() and not any(it.suffix == ".study" for it in file.parents):
+                        self.files[str(file)] = file.read_bytes()
         self.files |= files
         self.set_code(kind, name, text)
 
@@ -209,18 +238,34 @@ class Plan:
         self.files[name] = content
         return name
 
-    def prepare(self, folder: pathlib.Path, cluster: Optional[str] = None) -> "tuple[Study, list[str]]":
-        """Writes everything into a folder of its own. The command begins the study or goes on with it."""
-        self._table("study")["name"] = self.name
+    def _title(self, code_marks: list[Any]) -> str:
         # A larger budget is the same study, and so are more slots.
         budget = self.document.get("budget", {})
         others = {key: value for key, value in budget.items() if key not in ("trials", "epochs")}
-        same = [{**self.document, "budget": others, "run": None}, self.marks]
+        same = [{**self.document, "budget": others, "run": None}, code_marks + self.marks]
         whole = hashlib.sha256(json.dumps(same, sort_keys=True, default=_plain).encode())
         for name, content in sorted(self.files.items()):
-            if name.startswith("data."):
+            if name.startswith("data.") and name != "data.pickle":
                 whole.update(hashlib.sha256(content).digest())
-        title = f"{self.name}-{whole.hexdigest()[:8]}"
+        return f"{self.name}-{whole.hexdigest()[:8]}"
+
+    def _stored_title(self, folder: pathlib.Path) -> str:
+        """A study of format 2 belongs to the first code that asks for it; after that, changes are noticed."""
+        title, old = self._title(self.code_marks), self._title(self.format_2_marks)
+        claim = folder / f"{old}.study" / ".identity"
+        if title == old or not claim.parent.is_dir():
+            return title
+        if not claim.exists():
+            claim.write_text(title)
+            warning = "is from an older release, which missed some code changes; another name= starts afresh"
+            print(f"{old} {warning}", file=sys.stderr)
+        return old if claim.read_text() == title else title
+
+    def prepare(self, folder: pathlib.Path, cluster: Optional[str] = None) -> "tuple[Study, list[str]]":
+        """Writes everything into a folder of its own. The command begins the study or goes on with it."""
+        self._table("study")["name"] = self.name
+        budget = self.document.get("budget", {})
+        title = self._stored_title(folder)
         given = folder / f"{title}.study"
         given.mkdir(parents=True, exist_ok=True)
         for name, content in self.files.items():
@@ -233,6 +278,10 @@ class Plan:
         file.write_text(json.dumps(self.document, indent=2, default=_plain) + "\n")
         study = Study(title, cluster) if cluster else Study(folder / title)
         return study, study._continuation(file, budget)
+
+
+def _listed(value: Union[str, list[str]]) -> list[str]:
+    return [value] if isinstance(value, str) else value
 
 
 def _plain(value):
@@ -286,10 +335,16 @@ class Study:
         self.path = pathlib.Path(path)
         self.cluster = cluster
         self._code: Optional[Callable] = None
+        self._forked: Optional[Callable] = None
+        self._identity = ""
+
+    def _unchanged_code(self) -> Optional[Callable]:
+        """The function or class in this process, unless something that it uses has been redefined."""
+        return self._code if self._code and identity(self._code) == self._identity else None
 
     def _ask(self, command, *more):
         cluster = ["--cluster", self.cluster] if self.cluster else []
-        code = self._code if isinstance(self._code, type) and can_copy() else None
+        code = self._unchanged_code() if command == "predict" and can_copy() else None
         return output_of([command, str(self.path), *cluster, *more], code)
 
     def _continuation(self, file, budget):
@@ -312,9 +367,14 @@ class Study:
             else:
                 shutil.rmtree(self.path)
             return begin
-        more = [f"--{key}={budget[key]}" for key in ("trials", "epochs") if budget.get(key, 0) > about[key]]
+        # A grid may have fewer points than the budget has trials.
+        is_exhausted = about["trials"] >= (about["grid_points"] or float("inf"))
+        keys = ("epochs",) if is_exhausted else ("trials", "epochs")
+        more = [f"--{key}={budget[key]}" for key in keys if budget.get(key, 0) > about[key]]
         if self.cluster:
-            return ["extend", str(self.path), *more, "--cluster", self.cluster] if more else begin
+            # Submitting again restores lost data, but would be rejected if unrelated project files have changed.
+            again = begin if "data" in about["document"] and about["state"] == "paused" else []
+            return ["extend", str(self.path), *more, "--cluster", self.cluster] if more else again
         return ["extend" if more else "resume", str(self.path), *more]
 
     @property
@@ -342,6 +402,16 @@ class Study:
     def enqueue(self, **config: Any) -> None:
         """Has a configuration tried that you know, once the study goes on. What it does not name is chosen."""
         self._ask("enqueue", *(f"{name}={json.dumps(_plain(value))}" for name, value in config.items()))
+
+    def retry(self, *trials: int) -> None:
+        """Runs failed trials again, all of them by default, and waits for the study."""
+        if self.cluster:
+            self._ask("retry", *map(str, trials))
+            self._ask("wait")
+        elif self._forked and not self._unchanged_code():
+            raise StudyFailed(f"the code has changed since {self.path} started; wallaby.run starts a new study")
+        else:
+            output_of(["retry", str(self.path), *map(str, trials)], self._forked)
 
     def log(self, trial: int) -> str:
         """What a trial has printed."""
@@ -400,7 +470,7 @@ class Best:
     def model(self) -> Any:
         """The trained model: an object of the class that the study was given. `rows` has rows for it."""
         folder, python = self._about()
-        make = self.study._code or source.load(os.path.join(folder, python["folder"], python["class"]))
+        make = self.study._unchanged_code() or _load_class(folder, folder / python["folder"], python["class"])
         model = make()
         model.config = self.config
         model.build(self.config, python["data"])
@@ -428,6 +498,21 @@ class Best:
 
     def __repr__(self) -> str:
         return f"{self.metric} {self.value:.4g} by trial {self.trial} with {self.config}"
+
+
+def _load_class(best: pathlib.Path, project: pathlib.Path, place: str) -> Any:
+    """From the project, or from the run's copy of it if the project has changed."""
+    originals = best.resolve().with_name("code")
+    stale = []
+    for original in originals.rglob("*.py"):
+        current = project / str(original.relative_to(originals)).removeprefix("_outside")
+        if not current.is_file() or current.read_bytes() != original.read_bytes():
+            stale.append(str(current))
+    root = originals if stale else project
+    sys.path.insert(0, str(root))
+    found = source.load(os.path.join(root, place))
+    source.refuse_stale(stale)
+    return found
 
 
 class _as_file:

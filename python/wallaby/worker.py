@@ -60,11 +60,10 @@ def run(code):
 def _call(function):
     _seed(int(os.environ["WALLABY_SEED"]))
     result = function(json.loads(os.environ["WALLABY_CONFIG"]))
-    if isinstance(result, dict):
-        programs.report(**result)
-    elif programs.number(result) is not None:
-        programs.report(**{os.environ["WALLABY_METRIC"]: result})
-    elif result is not None or not programs.has_reported:
+    returned = programs.numbers(result if isinstance(result, dict) else {os.environ["WALLABY_METRIC"]: result})
+    if returned:
+        programs.send("returned", returned)
+    elif result is not None:
         raise TypeError(
             f"{source.name_of(function)} returned {result!r}, expected a number: `return accuracy`, or "
             "`wallaby.report(accuracy=…)` before"
@@ -89,6 +88,11 @@ def _work(model):
     tell(protocol=_PROTOCOL)
     for line in wire.makefile():
         order = json.loads(line)
+        os.environ.update(
+            WALLABY_TRIAL=str(order["trial"]),
+            WALLABY_SLOT=str(order["slot"]),
+            WALLABY_SEED=str(order["trial_seed"]),
+        )
         if order.get("check"):
             _check(model, order)
         trial = _trial(model, order, order["state"])
@@ -102,6 +106,7 @@ def _work(model):
             if scores is not None:
                 with open(order["next"], "wb") as file:
                     file.write(scores.tobytes())
+        source.refuse_stale(os.environ.get("WALLABY_STALE", "").split(os.pathsep))
         tell(metrics={name: repr(float(value)) for name, value in metrics.items()})
 
 
@@ -115,6 +120,8 @@ def _trial(model, order, state):
     trial = model()
     trial.config = order["config"]
     trial.build(order["config"], order["data"])
+    if isinstance(trial, models.TorchModel):
+        models.move_to_device(trial)
     if state:
         trial.load(state)
     return trial
@@ -168,7 +175,7 @@ def _check(model, order):
 
 def receive(wire):
     """The next order, and the files that came with it; None when nobody is there any more."""
-    text, files, _, _ = socket.recv_fds(wire, _MUCH, 1)
+    text, files, _, _ = socket.recv_fds(wire, _MUCH, len(_PRINTED))
     while text and not text.endswith(b"\n"):
         more = wire.recv(_MUCH)
         text = text + more if more else b""
@@ -197,9 +204,9 @@ def copy():
 
 def take_over(order, files):
     """In a copy: it prints elsewhere, and is told other things."""
-    for printed in _PRINTED:
-        os.dup2(files[0], printed)
-    os.close(files[0])
+    for file, printed in zip(files, _PRINTED):
+        os.dup2(file, printed)
+        os.close(file)
     os.environ.update(order["variables"])
 
 
@@ -230,7 +237,7 @@ def _fork(place):
     except (Exception, SystemExit):
         # It may need what only a trial is told. If not, each trial says what is wrong.
         code = None
-    can_copy = code is not None and _is_alone()
+    can_copy = code is not None and _is_alone() and not has_touched_gpu() and not _reads_trial_variables()
     gc.collect()
     gc.freeze()
     wire = socket.socket(socket.AF_UNIX)
@@ -249,9 +256,30 @@ def _fork(place):
                 if can_copy:
                     return code
                 os.execv(sys.executable, [sys.executable, "-u", __file__, place])
-            os.close(files[0])
+            for file in files:
+                os.close(file)
             answer = {"process": process}
         wire.sendall((json.dumps(answer) + "\n").encode())
+
+
+def has_touched_gpu() -> bool:
+    """Whether a GPU driver is initialised, which breaks it in forks. `torch.cuda.is_available()` is enough."""
+    for descriptor in pathlib.Path("/proc/self/fd").glob("*"):
+        if os.path.realpath(descriptor).startswith(("/dev/nvidia", "/dev/kfd", "/dev/dxg")):
+            return True
+    cuda = getattr(sys.modules.get("torch"), "cuda", None)
+    if cuda is None or cuda.is_initialized():
+        return cuda is not None
+    # Only a fork can ask PyTorch whether forks are spoiled.
+    probe = copy()
+    if probe == 0:
+        os._exit(bool(getattr(cuda, "_is_in_bad_fork", bool)()))
+    return os.waitpid(probe, 0)[1] != 0 and bool(cuda.is_available())
+
+
+def _reads_trial_variables() -> bool:
+    """Whether the imports may have looked for variables that only a trial has."""
+    return any("WALLABY_" in text for _, text in source.local_modules().values())
 
 
 def _is_alone():

@@ -1,0 +1,89 @@
+"""Changed code never returns an old study, and an unchanged call always does."""
+
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+
+# Scripts in which `@` stands for what changes, with its two values, and the module `net` beside them.
+CHANGES = [
+    ("import math\ndef f(c): return math.@(1)", "sin", "cos", ""),
+    ("from math import @ as g\ndef f(c): return g(1)", "sin", "cos", ""),
+    ("A = [1, 2, @]\ndef f(c): return A", "1", "2", ""),
+    ("import argparse\nargs = argparse.Namespace(k=@)\ndef f(c): return args.k", "1", "2", ""),
+    ("class F:\n    def __call__(self, c): return @\nf = F()", "1", "2", ""),
+    ("class f:\n    g = staticmethod(lambda: @)", "1", "2", ""),
+    ("class f:\n    g = property(lambda self: @)", "1", "2", ""),
+    ("import functools\ng = functools.cache(lambda: @)\ndef f(c): return g()", "1", "2", ""),
+    ("import net\ndef f(c): return net.g()", "1", "2", "def g(): return @"),
+    ("def f(c):\n    from net import K\n    return K", "1", "2", "K = @"),
+    ("import net\nf = net.make(@)", "1", "2", "def make(k): return lambda c: k"),
+]
+
+SPOILS_FORKS = """import os, types
+checked = []
+def is_available():
+    checked.append(os.getpid())
+    assert not cuda._is_in_bad_fork(), 'Cannot re-initialize CUDA in forked subprocess'
+    return True
+def manual_seed(seed): pass
+cuda = types.SimpleNamespace(
+    is_available=is_available, is_initialized=bool, _is_in_bad_fork=lambda: set(checked) - {os.getpid()})
+"""
+
+
+class Identity(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = pathlib.Path(folder.name)
+
+    def output(self, script, **modules):
+        for name, text in {"main": script, **modules}.items():
+            (self.folder / f"{name}.py").write_text(text + "\n")
+        variables = {**os.environ, "PYTHONDONTWRITEBYTECODE": "1", "CUDA_VISIBLE_DEVICES": "4"}
+        return subprocess.check_output([sys.executable, "main.py"], cwd=self.folder, env=variables, text=True)
+
+    def test_each_kind_of_change_is_noticed_and_comments_and_other_imports_are_not(self):
+        for script, old, new, net in CHANGES:
+            script += "\nfrom wallaby.identity import identity\nprint(identity(f))"
+            before, same, after = (
+                self.output(head + script.replace("@", value), net=net.replace("@", value), plots="")
+                for head, value in [("", old), ("# moved\nimport plots\n", old), ("", new)]
+            )
+            self.assertEqual(before, same, script)
+            self.assertNotEqual(before, after, script)
+
+    def test_a_command_is_tied_to_its_modules_and_a_small_grid_can_be_repeated(self):
+        script = (
+            "import wallaby\n"
+            "s = wallaby.run('python3 train.py {x}', space={'x': [1, 2]}, metric='loss', trials=20)\n"
+            "print(s.best.value, s.path)"
+        )
+        train = "import net\nprint('loss:', net.K)"
+        first, again, changed = (self.output(script, train=train, net=f"K = {k}") for k in (100, 100, 1))
+        self.assertEqual((again, first.split()[0], changed.split()[0]), (first, "100.0", "1.0"))
+
+    def test_asking_for_cuda_before_the_study_does_not_break_trials(self):
+        script = (
+            "import os, torch, wallaby\ntorch.cuda.is_available()\n"
+            "def f(config):\n    return torch.cuda.is_available() * int(os.environ['CUDA_VISIBLE_DEVICES'])\n"
+            "print(wallaby.run(f, space={'x': [None]}, metric='loss').best.value)"
+        )
+        self.assertEqual(self.output(script, torch=SPOILS_FORKS), "4.0\n")
+
+    def test_a_forked_trial_dies_with_its_caller(self):
+        script = (
+            "import os, pathlib, time, wallaby\n"
+            "def f(config):\n    pathlib.Path('pid').write_text(str(os.getpid()))\n"
+            "    time.sleep(0.5)\n    os.kill(os.getppid(), 9)\n    time.sleep(100)\n"
+            "wallaby.run(f, space={'x': [1]}, metric='loss')"
+        )
+        self.assertRaises(subprocess.CalledProcessError, self.output, script)
+        process, deadline = (self.folder / "pid").read_text(), time.monotonic() + 30
+        while os.path.exists(f"/proc/{process}/cwd"):
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.05)

@@ -1,0 +1,51 @@
+"""Reports and resumes a PyTorch Lightning `Trainer`:
+
+callback = WallabyCallback()
+Trainer(callbacks=[callback]).fit(model, data, ckpt_path=callback.checkpoint)
+"""
+
+import importlib
+import importlib.util
+import os
+import sys
+from typing import Any, Optional
+
+from . import programs
+
+_is_standalone = "pytorch_lightning" in sys.modules or not importlib.util.find_spec("lightning")
+_package = "pytorch_lightning" if _is_standalone and "lightning" not in sys.modules else "lightning.pytorch"
+# Lightning runs these last, after the module has logged its epoch and `EarlyStopping` has seen it.
+_Checkpoint: Any = importlib.import_module(f"{_package}.callbacks").Checkpoint
+
+programs.send("announce", {})
+
+
+class WallabyCallback(_Checkpoint):  # type: ignore[misc]
+    """Saves a checkpoint and reports the logged metrics after each epoch that was validated."""
+
+    def __init__(self) -> None:
+        self._path = programs.folder() / "lightning.ckpt"
+        self._is_validated = False
+
+    @property
+    def checkpoint(self) -> Optional[str]:
+        """The `ckpt_path` to resume from; None in a new trial."""
+        return str(self._path) if programs.context().epoch else None
+
+    def on_train_start(self, trainer: Any, pl_module: Any) -> None:
+        if self.checkpoint and trainer.global_step == 0:
+            raise RuntimeError("this trial resumes: call trainer.fit(..., ckpt_path=callback.checkpoint)")
+
+    def on_validation_end(self, trainer: Any, pl_module: Any) -> None:
+        self._is_validated = trainer.state.fn == "fit" and not trainer.sanity_checking
+
+    def on_train_epoch_end(self, trainer: Any, pl_module: Any) -> None:
+        # Without a new validation, `callback_metrics` still holds the last one's values.
+        if trainer.enable_validation and not self._is_validated:
+            return
+        self._is_validated = False
+        metrics = dict(trainer.callback_metrics)
+        if "WALLABY_REPORT" in os.environ:
+            trainer.save_checkpoint(self._path, weights_only=False)
+        if trainer.is_global_zero:
+            programs.report(metrics)
