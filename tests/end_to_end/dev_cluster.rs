@@ -20,8 +20,15 @@ pub(crate) struct Dev<'a> {
 
 impl<'a> Dev<'a> {
     pub(crate) fn start(sandbox: &'a Sandbox, nodes: &str, faults: &str) -> Self {
-        let process = sandbox.wallaby(&["dev", "--nodes", nodes, "--dir", "c"]);
-        let mut process = process.faults(faults).start();
+        Self::start_with(sandbox, nodes, |dev| dev.faults(faults))
+    }
+
+    pub(crate) fn start_with(
+        sandbox: &'a Sandbox,
+        nodes: &str,
+        adjust: impl FnOnce(Invocation) -> Invocation,
+    ) -> Self {
+        let mut process = adjust(sandbox.wallaby(&["dev", "--nodes", nodes, "--dir", "c"])).start();
         while !process.next_line().expect("it becomes a cluster").starts_with("Ctrl-C") {}
         Self { sandbox, process: Some(process) }
     }

@@ -169,6 +169,7 @@ fn commit(unit: Unit, place: Place, millis: u64, step: u32) -> Commit {
             bytes: 1000,
             metrics: metrics.map(|(name, value)| (name.to_owned(), value)).into(),
             millis,
+            program: None,
         },
     }
 }

@@ -1,6 +1,13 @@
 //! Scripts, functions and classes of users: the examples in `examples/python`, and what happens to them.
 
+mod clusters;
+mod code;
+mod failures;
+mod resources;
+mod values;
+
 use crate::dev_cluster::Dev;
+use crate::process::Finished;
 use crate::raw_data;
 use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
@@ -11,6 +18,35 @@ use std::time::{Duration, Instant};
 fn example(name: &str) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/python");
     folder.join(name).to_str().unwrap().to_owned()
+}
+
+const COMMAND: &str = "model.command = 'python3 train.py {x}'";
+const FUNCTION: &str = "model.function = 'train.py:objective'";
+
+/// `train.py`, and a `study.toml` of dotted keys that minimises `loss`.
+fn project(model: &str, keys: &[&str], script: &str) -> Sandbox {
+    let sandbox = Sandbox::new();
+    sandbox
+        .write("study.toml", format!("objective.metric = 'loss'\n{model}\n{}\n", keys.join("\n")));
+    sandbox.write("train.py", format!("import fcntl, os, signal, sys, time\n{script}\n"));
+    sandbox
+}
+
+fn run(sandbox: &Sandbox, folder: &str, more: &[&str]) -> Finished {
+    sandbox.wallaby(&[&["run", "study.toml", "--run", folder], more].concat()).finish()
+}
+
+fn shown(sandbox: &Sandbox, run: &str) -> Json {
+    serde_json::from_str(&sandbox.wallaby(&["show", run, "--json"]).finish().expect(0).out).unwrap()
+}
+
+#[track_caller]
+fn eventually(condition: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < Duration::from_secs(60), "it never happened");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 fn best(sandbox: &Sandbox, run: &str) -> Json {

@@ -1,0 +1,61 @@
+//! A project runs on several nodes as it does locally.
+
+use super::resources::{EXCLUSIVE, NINE};
+use super::*;
+use std::os::unix::fs::PermissionsExt;
+
+fn submit_and_wait(dev: &Dev<'_>, name: &str, more: &[&str]) -> Finished {
+    dev.said(&[&["submit", "study.toml", "--name", name], more].concat());
+    dev.wallaby(&["wait", name]).finish().expect(0)
+}
+
+#[test]
+fn studies_share_the_gpus_of_three_nodes_repeat_nothing_and_leave_no_process() {
+    let sandbox = project("model.command = 'python3 train.py {x} marker-314159'", &NINE, EXCLUSIVE);
+    let dev = Dev::start_with(&sandbox, "3", |dev| {
+        let dev = dev.argument("--slots=3").variable("CUDA_VISIBLE_DEVICES", "0,1");
+        dev.variable("WALLABY_NODE_ENV", "SHAR*")
+            .variable("SHARED", sandbox.path("").to_str().unwrap())
+    });
+    let too_large = dev.wallaby(&["submit", "study.toml", "--set", "resources.gpus=3"]).finish();
+    too_large.expect(3).complains("needs gpus = 3").complains("has gpus = 2");
+    dev.said(&["submit", "study.toml", "--name", "one", "--set", "resources.gpus=1"]);
+    assert_eq!(submit_and_wait(&dev, "two", &["--set", "resources.gpus=2"]).err, "");
+    assert_eq!(dev.wallaby(&["wait", "one"]).finish().expect(0).err, "");
+    assert_eq!(sandbox.read("trained").lines().count(), 2 * 81);
+    submit_and_wait(
+        &dev,
+        "parks",
+        &["--set", "resources.gpus=1", "--set", "search.policy=halving"],
+    );
+    assert_eq!(dev.json(&["status", "parks", "--json"])["trials_failed"], 0);
+    eventually(|| running("marker-314159") == 0);
+    dev.end();
+}
+
+#[test]
+fn files_and_execute_bits_travel_and_the_home_directory_outlives_a_study() {
+    let sandbox = project(
+        "model.command = './run {x}'",
+        &["search.space.x = [1, 2]", "code.exclude = '*.tmp'"],
+        "",
+    );
+    let script = "#!/bin/sh -eu\ntest -n \"$USER\" -a -z \"${PRIVATE:-}\" -a ! -e old.tmp -a ! -e c\n\
+                  [ -e ~/$1 ] || { touch ~/$1; [ $1 = 2 ]; }\necho loss: $(wc -c < data/weights.bin)";
+    sandbox.write("run", script);
+    std::fs::set_permissions(sandbox.path("run"), PermissionsExt::from_mode(0o755)).unwrap();
+    sandbox.write("data/weights.bin", vec![0xff; 20_000_000]);
+    sandbox.write("old.tmp", "");
+    let dev = Dev::start_with(&sandbox, "1", |dev| dev.variable("PRIVATE", "yes"));
+    dev.wallaby(&["submit", "study.toml"])
+        .finish()
+        .expect(0)
+        .complains("stays behind (code.exclude): old.tmp");
+    submit_and_wait(&dev, "study", &[]).complains("1 trial failed");
+    assert!(dev.said(&["status", "study"]).contains("1 × exit status: 1"));
+    dev.said(&["retry", "study"]);
+    assert_eq!(dev.wallaby(&["wait", "study"]).finish().expect(0).err, "");
+    assert_eq!(submit_and_wait(&dev, "next", &["--seed", "1"]).err, "");
+    assert_eq!(dev.json(&["best", "next", "--json"])["objective"], 2e7);
+    dev.end();
+}
