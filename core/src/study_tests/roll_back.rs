@@ -107,6 +107,8 @@ fn from_every_place_at_every_time_the_same_path_leads_to_the_same_trial() {
             assert!(known.iter().all(|c| undisturbed.trials[0].checkpoints.contains(c)));
             assert_eq!(known.last(), undisturbed.trials[0].checkpoints.last());
             study.trials[0].checkpoints = undisturbed.trials[0].checkpoints.clone();
+            // Repeated work still counts towards the timeout.
+            study.trials[0].compute_millis = undisturbed.trials[0].compute_millis;
             assert_eq!(study.trials, undisturbed.trials, "{progress} to {epoch}, {visited}");
             assert_eq!(study.standings, undisturbed.standings, "{progress} to {epoch}, {visited}");
             tried += 1;

@@ -150,6 +150,6 @@ mod tests {
         assert!(postcard::from_bytes::<Value>(&deeper).is_err());
         // A list of one list of one list …, as long as the largest description of a study.
         assert!(postcard::from_bytes::<Value>(&[4, 1].repeat(8 << 20)).is_err());
-        assert!(postcard::from_bytes::<Value>(&[5, 0]).is_err());
+        assert!(postcard::from_bytes::<Value>(&[6, 0]).is_err());
     }
 }
