@@ -25,6 +25,12 @@ pub struct Checkpoint {
     pub has_ended: bool,
     /// The last report.
     pub metrics: Metrics,
+    /// What the program calls its first epoch, 0 or 1, as long as it numbers them consecutively.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_number: Option<u32>,
+    /// The files may not be those of the last report, so nothing resumes from them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_inexact: bool,
     /// The files at that report, or at the exit.
     #[serde(skip)]
     pub files: Files,

@@ -18,6 +18,7 @@ pub mod printed;
 mod process;
 pub mod project;
 mod reports;
+mod saves;
 pub mod template;
 pub mod trial;
 pub mod worker;

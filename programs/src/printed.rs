@@ -1,5 +1,6 @@
 //! Reads metrics from what a command prints. `docs/programs.md` states the rules.
 
+mod headings;
 mod line;
 mod number;
 mod pattern;
@@ -9,7 +10,8 @@ pub(crate) use line::without_escapes;
 pub use pattern::Pattern;
 
 use crate::reports::Epochs;
-use line::{Line, Pair, cells, split_of, words};
+use headings::Headings;
+use line::{Line, Pair, cells, split_after_bar, split_of, words};
 use series::{Kind, Reading, Series, Verdict, ambiguous};
 use std::collections::BTreeSet;
 use wallaby_core::unit::Metrics;
@@ -21,6 +23,7 @@ const QUOTED_MAX: usize = 240;
 pub(crate) struct Options {
     pub(crate) metrics: Vec<String>,
     pub(crate) patterns: Vec<String>,
+    pub(crate) epochs: u32,
     pub(crate) single_epoch: bool,
     pub(crate) resumes: bool,
     pub(crate) ignore_case: bool,
@@ -43,6 +46,9 @@ pub(crate) struct Reader {
     wanted: Vec<Wanted>,
     /// The last table header that has a wanted metric.
     header: Vec<String>,
+    headings: Headings,
+    /// It reads bars or per-batch lines.
+    pub(crate) lags: bool,
     trace: Vec<String>,
     pub(crate) epochs: Epochs,
     pub(crate) warnings: BTreeSet<String>,
@@ -68,6 +74,8 @@ impl Reader {
             options,
             wanted,
             header: Vec::new(),
+            headings: Headings::default(),
+            lags: false,
             trace: Vec::new(),
             epochs,
             warnings: BTreeSet::new(),
@@ -86,10 +94,26 @@ impl Reader {
     }
 
     fn read(&mut self, text: &str) -> Result<(), String> {
+        if let Some((bar, rest)) = split_after_bar(text) {
+            self.read_part(&format!("{bar}\r"))?;
+            return self.read_part(rest);
+        }
+        self.read_part(text)
+    }
+
+    fn read_part(&mut self, text: &str) -> Result<(), String> {
         let row = self.as_named_row(text.trim());
         let mut line = Line::parse(row.as_deref().unwrap_or(text.trim()));
         line.text = text.trim();
         line.is_bar |= text.ends_with('\r');
+        // `Val: [3/10]` counts epochs if the study has ten.
+        line.position
+            .take_if(|(_, total)| !line.is_batch && *total == f64::from(self.options.epochs));
+        line.is_batch |= line.position.is_some();
+        if self.headings.apply(&mut line) && !self.options.single_epoch && self.has_found_all() {
+            self.note("ignored (repeats the best value)".to_owned(), line.text);
+            return Ok(());
+        }
         let (mut values, mut is_result) = (Metrics::new(), !line.is_bar && !line.is_batch);
         for at in 0..self.wanted.len() {
             let wanted = &mut self.wanted[at];
@@ -135,6 +159,8 @@ impl Reader {
             Kind::Batch => Some("the last per-batch line of each epoch"),
             Kind::Best | Kind::Plain => None,
         };
+        self.lags |= source.is_some();
+        self.epochs.number = reading.epoch;
         self.warnings.extend(source.map(|it| {
             format!(
                 "{name:?} was read from {it}; print it once per epoch, or call `wallaby.report`"
@@ -146,7 +172,8 @@ impl Reader {
 
     /// Rewrites a row of a table as `name: value` pairs, and remembers headers.
     fn as_named_row(&mut self, text: &str) -> Option<String> {
-        let row = cells(text);
+        // Ultralytics prints its header as the label of a progress bar.
+        let row = cells(text.split("%|").next().unwrap_or(text));
         let numbers = row.iter().filter(|cell| number::float(cell).is_some()).count();
         let is_wanted =
             |cell: &&str| self.wanted.iter().any(|it| it.name.eq_ignore_ascii_case(cell));
@@ -160,6 +187,7 @@ impl Reader {
     pub(crate) fn finish(&mut self) {
         let values = (0..self.wanted.len()).filter_map(|at| {
             let reading = self.wanted[at].series.finish()?;
+            let reading = reading.map_err(|error| self.error.get_or_insert(error)).ok()?;
             Some(self.accept(at, &reading))
         });
         let values = values.collect();
@@ -204,6 +232,7 @@ impl Wanted {
                 label: Vec::new(),
                 epoch: line.epoch,
                 has_step: line.is_batch,
+                batch: line.position.map(|(batch, _)| batch),
                 is_explicit: true,
                 name: name.to_owned(),
                 line: quoted(line.text),
@@ -233,13 +262,17 @@ impl Wanted {
         });
         let mut best: Option<Reading> = None;
         for (pair, (_, label)) in found {
+            if label.iter().any(|word| word.starts_with("std")) {
+                continue;
+            }
+            let average = pair.average.filter(|_| line.position.is_some());
             let (kind, is_explicit) = (kind_of(name, &label, line), pair.is_explicit);
             let new = Reading {
                 kind,
                 label,
                 is_explicit,
                 name: pair.full_name(),
-                ..reading(pair.value.clone())?
+                ..reading(average.map_or(pair.value.clone(), Ok))?
             };
             match &best {
                 Some(old) if old.kind == Kind::Plain && kind == Kind::Plain => {
@@ -264,7 +297,7 @@ fn kind_of(name: &str, label: &[String], line: &Line<'_>) -> Kind {
         Kind::Best
     } else if line.is_bar {
         Kind::Bar
-    } else if line.is_batch && !is_evaluation || has(&["batch"]) {
+    } else if line.is_batch && (!is_evaluation || line.is_evaluation_batch()) || has(&["batch"]) {
         Kind::Batch
     } else {
         Kind::Plain

@@ -27,6 +27,7 @@ fn the_usual_forms_are_read() {
     for line in [
         "acc: 0.75",
         "acc=75%",
+        "acc: (75%)",
         "acc = 7.5e-1.",
         "acc: 75 %",
         "{\"m\": {\"acc\": 0.75}}",
@@ -50,6 +51,9 @@ fn the_usual_forms_are_read() {
         "2026-01-02 10:00:00,123 INFO:root:acc: 0.75",
         "acc: 0.75, best acc: 0.9",
         "the acc is 0.75",
+        "acc: 0.5 -> 0.75",
+        "Mean acc: 0.75\nStd acc: 0.01",
+        "Class  acc  AP): 100%|##| 4/4 [00:01<00:00,  3.1it/s]\nall  0.75  0.4",
     ] {
         assert_eq!(values("acc", line), Ok(vec![0.75]), "{line}");
     }
@@ -63,6 +67,8 @@ fn names_may_have_several_words() {
         ("test loss", "Train set: Average loss: 1\nTest set: Average loss: 2, Accuracy: 1/2"),
         ("val loss", "{\"train\": {\"loss\": 1}, \"val\": {\"loss\": 2}}"),
         ("val loss", "{\"loss\": 1, \"split\": \"train\"}\n{\"loss\": 2, \"split\": \"val\"}"),
+        ("val loss", "Validation results\n---\nloss: 2\nTraining results\nloss: 1"),
+        ("val loss", "Training\nloss: 1\nValidation\nloss: 2"),
         ("final loss", "loss: 1\nfinal loss: 2"),
         ("valid_1's l2", "[1]\ttraining's l2: 1\tvalid_1's l2: 2"),
         ("validation_1-rmse", "[0]\tvalidation_0-rmse:1\tvalidation_1-rmse:2"),
@@ -86,8 +92,20 @@ fn a_number_is_read_whole_or_rejected() {
         assert_eq!(values("x", &format!("x: {text}")), Ok(vec![value]));
     }
     for text in [
-        "0,75", "1,234", "1.234,5", "1 234.5", "1'234", "1_000", "1.5k", "1.2.3", "01:30",
-        "0.5/0.7", "1e", "0x1f",
+        "0,75",
+        "1,234",
+        "1.234,5",
+        "1 234.5",
+        "1'234",
+        "1_000",
+        "1.5k",
+        "1.2.3",
+        "01:30",
+        "0.5/0.7",
+        "0.5 / 0.7",
+        "91/81",
+        "1e",
+        "0x1f",
     ] {
         assert!(
             values("x", &format!("x: {text}")).unwrap_err().contains(&format!("{text:?}")),
@@ -113,6 +131,10 @@ fn an_ambiguous_name_quotes_both_lines_and_a_name_that_works() {
         ("train loss: 1\nval loss: 2", "val loss"),
         ("train loss 1, val loss 2", "val loss"),
         ("loss: 1\n[test] loss: 2", "test loss"),
+        ("Top 1 loss: 1\nTop 5 loss: 2", "top 5 loss"),
+        ("loss: 1 (train)\nloss: 2 (validation)", "validation loss"),
+        ("Train: 0 [ 8/9 (90%)] loss: 7 (1)\nTest: [ 5/5] loss: 7 ( 2)", "test loss"),
+        ("loss: 1 (train) 2 (val)", "val loss"),
         ("policy loss: 1\nvalue loss: 2", "value loss"),
         ("Train | loss: 2\nValid | loss: 2", "valid loss"),
     ] {
@@ -149,6 +171,25 @@ fn batches_bars_and_summaries_are_not_epochs() {
         (
             "Epoch [1/2], Step [1/2], loss: 9\nEpoch [1/2], Step [2/2], loss: 1\nEpoch [2/2], Step [2/2], loss: 2",
             true,
+        ),
+        (
+            "loss: 9 [  64/600]\nloss: 8 [ 128/600]\nAvg loss: 1\nloss: 9 [  64/600]\nAvg loss: 2",
+            false,
+        ),
+        (
+            "Epoch: [0][1/9] loss 9 (9)\nTest: [1/5] loss 8 (8)\n * loss 1\nTest: [1/5] loss 8\n * loss 2",
+            false,
+        ),
+        (
+            "Test: [0/5] loss: 9 (9)\nTest: [5/5] loss: 9 ( 1)\nTest: [0/5] loss: 9\nTest: [5/5] loss: 9 (2)",
+            true,
+        ),
+        ("loss: 1\n\r 50%|# | 1/2 [00:01<00:01, 1.0it/s, loss=9]loss: 2\n", false),
+        ("[1]\tloss: 1\n[2]\tloss: 2\nEarly stopping, best iteration is:\n[1]\tloss: 1", false),
+        (
+            "Epoch 1/2\n1/3 ━ 1ms/step - loss: 9\n3/3 ━ 1ms/step - loss: 1\nEpoch 2/2\n\
+             3/3 ━ 1ms/step - loss: 2\n2/2 ━ 1ms/step - loss: 0",
+            false,
         ),
         ("[1,  10] loss: 9\n[1,  20] loss: 1\n[2,  10] loss: 2", true),
         (

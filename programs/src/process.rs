@@ -7,6 +7,7 @@ mod tree;
 use crate::environment::{self, Variables};
 use crate::fork_server::ForkServer;
 use crate::place::Place;
+use crate::saves::Saves;
 use crate::{Error, FOLDER, Job, interrupted};
 use output::Output;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -114,7 +115,9 @@ impl Process {
         let watchdog =
             watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
         output.log_to(job.hosting.log.as_deref());
-        let (tree, now) = (Tree::new(id, place.path()), Instant::now());
+        let pipes = output.open_pipes().filter_map(|pipe| rustix::fs::fstat(pipe).ok());
+        let pipes = pipes.map(|pipe| format!("pipe:[{}]", pipe.st_ino).into()).collect();
+        let (tree, now) = (Tree::new(id, place.path(), pipes), Instant::now());
         Self {
             origin,
             tree,
@@ -216,6 +219,16 @@ impl Process {
         }
     }
 
+    /// Remembers its children, which are hard to recognise once it has exited.
+    pub(crate) fn note_children(&mut self) {
+        self.tree.members();
+    }
+
+    /// Whether one of these files is open for writing.
+    pub(crate) fn is_writing(&mut self, saves: &Saves) -> bool {
+        !saves.is_empty() && self.tree.written_files().any(|path| saves.contains(&path))
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         if self.status.is_none() {
             self.tree.signal_group(signal);
@@ -230,7 +243,9 @@ impl Process {
             Some(9) => interrupted("killed by SIGKILL, perhaps by the OOM killer"),
             Some(signal) => interrupted(format!("{}: {cause}", ExitStatus::from_raw(signal))),
             None if self.output.mentions_kill() => interrupted(cause),
-            None if status.code() == Some(1) && self.output.cause().is_some() => {
+            None if status.code() == Some(1)
+                && ["Error", "Exception"].iter().any(|it| cause.contains(it)) =>
+            {
                 Error::Failed(cause)
             }
             None => Error::Failed(format!("{status}: {cause}")),

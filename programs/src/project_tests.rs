@@ -50,6 +50,19 @@ fn dependencies_are_tracked_and_outputs_and_other_scripts_are_not() {
 }
 
 #[test]
+fn makefiles_and_computed_working_directories_are_followed() {
+    let files = [
+        ("Makefile", "train:\n\tsh scripts/run.sh"),
+        ("scripts/run.sh", "cd \"$(dirname \"$0\")/../tools\"; python train.py a.yaml"),
+        ("tools/a.yaml", "_target_: nets.mlp"),
+        ("tools/nets.py", ""),
+        ("tools/train.py", ""),
+    ];
+    let sources = Sources::find(project(&files).path(), &["make train"], &Rules::default());
+    assert_eq!(sources.paths().collect::<Vec<_>>(), files.map(|(name, _)| name));
+}
+
+#[test]
 fn an_archive_follows_the_rules_and_keeps_execute_bits() {
     let names = [
         ".env",

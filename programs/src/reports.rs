@@ -24,6 +24,8 @@ pub(crate) struct Reports {
     /// Studies from before format 3 record a return value as one more epoch, if there is room.
     returns_as_epoch: bool,
     epochs_left: u32,
+    /// The program's own number for the epoch that was taken last.
+    pub(crate) number: Option<u32>,
     returned: Option<Metrics>,
     warnings: BTreeSet<String>,
     warned: BTreeSet<String>,
@@ -35,6 +37,7 @@ impl Reports {
         let options = Options {
             metrics: hosting.metrics.clone(),
             patterns: hosting.spec.iter().flat_map(|spec| spec.patterns.clone()).collect(),
+            epochs,
             single_epoch: epochs <= 1,
             resumes: job.resumes(),
             ignore_case: false,
@@ -52,6 +55,7 @@ impl Reports {
             has_printed_epochs: false,
             returns_as_epoch: hosting.spec.is_none(),
             epochs_left: epochs,
+            number: None,
             returned: None,
             warnings: BTreeSet::new(),
             warned: BTreeSet::new(),
@@ -134,6 +138,11 @@ impl Reports {
         }
     }
 
+    /// Whether an epoch is only known to be over once the next has started.
+    pub(crate) fn lags(&self) -> bool {
+        self.printed.as_ref().is_some_and(|reader| reader.lags)
+    }
+
     pub(crate) fn has_next(&mut self) -> bool {
         !self.source().ready.is_empty()
     }
@@ -141,6 +150,7 @@ impl Reports {
     /// The next complete epoch. A study of one epoch has only [`Reports::only_result`].
     pub(crate) fn next(&mut self) -> Option<Metrics> {
         let metrics = self.source().ready.pop_front()?;
+        self.number = self.source().numbers.pop_front().flatten();
         self.has_printed_epochs |= !self.uses_channel();
         self.epochs_left = self.epochs_left.saturating_sub(1);
         Some(metrics)

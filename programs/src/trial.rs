@@ -1,6 +1,9 @@
 //! A command or function: one process per trial, of which each unit takes one epoch. Between units
 //! the process waits in its slot, blocked in `wallaby.report` or stopped by SIGSTOP.
 
+mod capture;
+mod restart;
+
 use crate::channel::{self, Sender};
 use crate::checkpoint::Checkpoint;
 use crate::fork_server::start_python;
@@ -8,7 +11,9 @@ use crate::machine::Lease;
 use crate::place::Place;
 use crate::process::{POLL, Process};
 use crate::reports::Reports;
+use crate::saves::Saves;
 use crate::{Error, Hosting, Job, environment, interrupted, locked, template};
+use capture::History;
 use rustix::process::Signal;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
@@ -18,6 +23,9 @@ use wallaby_core::unit::Metrics;
 
 /// After an unexpected exit, how long it may take for the job's SIGTERM to reach Wallaby too.
 pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
+
+/// Long trials can afford to wait longer.
+const SIGNAL_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// Runs the command `$0`, and exits with 143 if the group got SIGTERM, even if the command handled it.
 /// A pipeline (`$1`) needs `pipefail`, or `| tee` would hide a crash; SIGPIPE in it is no failure.
@@ -48,6 +56,7 @@ pub fn run_epoch(
     }
     let resident = locked(&machine.residents).remove(&hosting.slot).map(|(_, it)| it);
     let resident = resident.filter(|it| it.belongs_to(hosting) && it.epoch == before.reports);
+    let started = resident.as_ref().map_or_else(Instant::now, |it| it.started);
     let trained = (|| {
         hosting.check_code().and(machine.check_terminating(Duration::ZERO))?;
         let mut trial =
@@ -57,7 +66,8 @@ pub fn run_epoch(
     })();
     let is_expected =
         trained.is_ok() && output.exit.as_ref().is_none_or(|it| !it.early || it.returned.is_some());
-    machine.check_terminating(if is_expected { Duration::ZERO } else { SIGNAL_DELAY })?;
+    let delay = (started.elapsed() / 5).clamp(SIGNAL_DELAY, SIGNAL_DELAY_MAX);
+    machine.check_terminating(if is_expected { Duration::ZERO } else { delay })?;
     // It may have loaded the changed file.
     hosting.check_code()?;
     let (checkpoint, mut trial) = trained?;
@@ -78,6 +88,10 @@ pub(crate) struct TrialProcess {
     owner: (u64, u32),
     /// Epochs that this process has done, or has resumed after.
     epoch: u32,
+    /// It has not reported yet.
+    is_new: bool,
+    started: Instant,
+    history: History,
     reports: Reports,
     listener: UnixListener,
     blocked: Option<Sender>,
@@ -94,8 +108,10 @@ impl TrialProcess {
             .filter(|_| job.resumes())
             .map(Checkpoint::decode)
             .transpose()?
+            .filter(|checkpoint| !checkpoint.is_inexact)
             .unwrap_or_default();
         place.restore(&resumed.files)?;
+        let history = History::new(Saves::of(&place.files()));
         let (listener, path) = place.socket()?;
         let mut variables = environment::of_trial(job, &place, &lease);
         variables.insert("WALLABY_REPORT".into(), path.into());
@@ -112,7 +128,18 @@ impl TrialProcess {
         };
         process.grace = hosting.grace();
         let (owner, epoch) = ((hosting.study(), hosting.trial), resumed.reports);
-        Ok(Self { owner, epoch, reports, listener, blocked: None, process, _lease: lease })
+        Ok(Self {
+            owner,
+            epoch,
+            is_new: true,
+            started: Instant::now(),
+            history,
+            reports,
+            listener,
+            blocked: None,
+            process,
+            _lease: lease,
+        })
     }
 
     pub(crate) fn belongs_to(&self, hosting: &Hosting) -> bool {
@@ -126,14 +153,14 @@ impl TrialProcess {
         epochs: u32,
         output: &mut ProgramOutput,
     ) -> Result<Checkpoint, Error> {
-        while self.epoch < before.reports && self.next_report(job)?.is_some() {
-            self.epoch += 1;
-            output.repeated_epochs += 1;
-        }
-        let report = self.next_report(job)?;
+        let report = self.next_new_report(job, &before, &mut output.repeated_epochs)?;
+        let first_number =
+            self.reports.number.and_then(|number| number.checked_sub(before.reports));
+        let first_number = first_number
+            .filter(|it| *it <= 1 && (before.reports == 0 || before.first_number == Some(*it)));
         let is_early = report.is_none() && before.reports > 0;
         let mut checkpoint = match report {
-            Some(metrics) => self.capture(metrics)?,
+            Some(metrics) => Checkpoint { first_number, ..self.capture(job, metrics)? },
             None if is_early => Checkpoint { has_ended: true, ..before },
             None => {
                 let metrics = self.reports.only_result()?;
@@ -180,6 +207,9 @@ impl TrialProcess {
                 self.blocked = Some(sender);
                 // Its earlier output comes first in the log.
                 self.read_output(Duration::ZERO)?;
+                if matches!(message, channel::Message::Returned(_)) {
+                    self.process.note_children();
+                }
                 let line = self.reports.add_message(message)?;
                 self.process.output.log(line.as_bytes());
             }
@@ -197,28 +227,14 @@ impl TrialProcess {
         if self.process.status.is_some() {
             return Ok(false);
         }
+        let began = Instant::now();
         let is_active = self.process.poll(Some(self.listener.as_fd()), timeout);
+        self.history.running += began.elapsed();
         self.process.output.lines.iter().try_for_each(|line| self.reports.add_line(line))?;
         if self.process.status.is_some_and(|status| status.success()) {
             self.reports.finish()?;
         }
         Ok(is_active)
-    }
-
-    fn capture(&mut self, metrics: Metrics) -> Result<Checkpoint, Error> {
-        if self.blocked.is_none() {
-            self.process.signal(Signal::STOP);
-            self.read_output(Duration::ZERO)?;
-        }
-        self.epoch += 1;
-        let (metrics, files) = (self.reports.finite(metrics)?, self.process.place.kept()?);
-        if !files.is_empty() && self.reports.has_next() {
-            self.reports.warn(
-                "the program was past an epoch when its metric was read, so the kept files are from a \
-                 later one; `wallaby.report` waits until they are taken".to_owned(),
-            );
-        }
-        Ok(Checkpoint { reports: self.epoch, metrics, files, ..Checkpoint::default() })
     }
 
     /// After its last epoch a program may still save and return; false if it trains on instead.

@@ -150,3 +150,51 @@ fn a_cancelled_program_gets_sigterm_and_time_and_then_nothing_is_left() {
     let stat = fs::read_to_string(format!("/proc/{}/stat", trial.read("pid").trim()));
     assert!(stat.map_or(true, |stat| stat.contains(") Z")), "it still runs");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_save_that_is_under_way_at_the_print_is_kept_whole() {
+    let command =
+        "exec 3> $WALLABY_FOLDER/a; echo loss: 1; sleep 0.3; echo whole >&3; exec 3>&-; sleep 1000";
+    let (checkpoint, output) = Trial::command(command, 2).epoch().unwrap();
+    assert_eq!((&*checkpoint.files["a"], output.warnings.len()), (&b"whole\n"[..], 0));
+}
+
+#[test]
+fn a_save_right_after_the_print_belongs_to_that_epoch() {
+    let command = "sleep 8; echo loss: 1; sleep 0.05; echo 1 > $WALLABY_FOLDER/a; sleep 1000";
+    assert_eq!(Trial::command(command, 2).epoch().unwrap().0.files["a"], b"1\n");
+}
+
+#[test]
+fn a_restarted_program_is_lined_up_by_its_epoch_numbers_or_fails() {
+    let third = |label: &str, restarts_at: u32, resumes: bool| {
+        let command =
+            format!("for n in $(seq $(cat start || echo 1) 4); do echo {label} loss: $n; done");
+        let mut trial = Trial::command(&command, 4);
+        trial.config.insert("resumes".to_owned(), resumes.into());
+        assert_eq!([trial.loss(), trial.loss()], [1.0, 2.0]);
+        trial.hosting.machine().vacate(0);
+        fs::write(trial.folder.path().join("start"), restarts_at.to_string()).unwrap();
+        trial
+            .epoch()
+            .map(|(checkpoint, output)| (checkpoint.metrics["loss"], output.repeated_epochs))
+    };
+    for resumes in [false, true] {
+        (1..=3)
+            .for_each(|start| assert_eq!(third("epoch $n", start, resumes), Ok((3.0, 3 - start))));
+        assert!(third("epoch $n", 4, resumes).unwrap_err().to_string().contains("after epoch 3"));
+    }
+    assert!(third("", 3, false).unwrap_err().to_string().contains("without reproducing"));
+}
+
+#[test]
+fn nothing_resumes_from_files_that_were_taken_too_late() {
+    let command =
+        "echo $WALLABY_EPOCH | tee start > $WALLABY_FOLDER/a; env printf 'loss: 1\\nloss: 2\\n'";
+    let mut trial = Trial::command(command, 2);
+    trial.config.insert("resumes".to_owned(), true.into());
+    assert!(trial.epoch().unwrap().1.warnings[0].contains("past an epoch"));
+    trial.hosting.machine().vacate(0);
+    assert_eq!((trial.loss(), &*trial.read("start")), (2.0, "0\n"));
+}

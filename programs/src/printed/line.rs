@@ -39,6 +39,8 @@ pub(super) struct Pair<'a> {
     pub(super) key: &'a str,
     /// The error is a token that is not a whole number.
     pub(super) value: Result<f64, String>,
+    /// The second number of `0.3 (0.25)`, as running-average meters print it.
+    pub(super) average: Option<f64>,
     /// Whether `:`, `=` or a table connects them, not just a space.
     pub(super) is_explicit: bool,
     /// The nearest word such as `train` or `val` that applies to it.
@@ -52,6 +54,8 @@ pub(super) struct Line<'a> {
     pub(super) epoch: Option<f64>,
     /// It has a batch counter, or a step counter beside an epoch.
     pub(super) is_batch: bool,
+    /// A batch counter in brackets, and its total.
+    pub(super) position: Option<(f64, f64)>,
     pub(super) is_bar: bool,
 }
 
@@ -76,8 +80,11 @@ pub(super) fn split_of(word: &str) -> Option<&'static str> {
 impl<'a> Line<'a> {
     pub(super) fn parse(text: &'a str) -> Self {
         let is_bar = text.contains("%|")
-            || text.contains("it/s") && text.contains(['━', '|']) && text.contains(":0");
-        let mut line = Self { text, pairs: Vec::new(), epoch: None, is_batch: false, is_bar };
+            || text.contains("it/s") && text.contains(['━', '|']) && text.contains(":0")
+            || text.contains("/step")
+                && fraction(text).is_some_and(|(done, total, _)| done < total);
+        let mut line =
+            Self { text, pairs: Vec::new(), epoch: None, is_batch: false, position: None, is_bar };
         let (mut rest, mut split, mut stated_split, mut has_step) = (text, None, None, false);
         while let Some(start) = rest.find(is_name_part) {
             let (key, after) = rest[start..]
@@ -102,8 +109,17 @@ impl<'a> Line<'a> {
                 _ => {}
             }
             if let Some((pair, after)) = pair_at(text, key, after) {
-                line.pairs.push(Pair { split, ..pair });
+                line.pairs.push(Pair { split: split_after(after).or(split), ..pair.clone() });
                 rest = after;
+                // `loss: 0.1 (train) 0.9 (val)`
+                while let Some((_, more)) = split_after(rest).and(rest.split_once(')'))
+                    && let more = more.trim_start_matches([' ', ',', '/', '|'])
+                    && let Some((value, length)) = number::read(more)
+                    && let split @ Some(_) = split_after(&more[length..])
+                {
+                    line.pairs.push(Pair { value, split, ..pair.clone() });
+                    rest = &more[length..];
+                }
             } else if split_of(key).is_some()
                 && !is_status(&text[..text.len() - after.len() - key.len()], next)
             {
@@ -121,8 +137,52 @@ impl<'a> Line<'a> {
             );
         }
         line.is_batch |= has_step && line.epoch.is_some();
+        line.position = text.match_indices('[').find_map(|(at, _)| {
+            let (done, total, rest) = fraction(&text[at + 1..])?;
+            let label = words(&text[..at]).rfind(|it| it.starts_with(char::is_alphabetic))?;
+            let trails = rest == "]" && line.pairs.iter().any(|pair| pair.key.ends_with(label));
+            let is_batch = line.is_batch && line.epoch != Some(done)
+                || split_of(label).is_some()
+                || trails && total >= 100.0 && line.epoch.is_none();
+            (is_batch || line.is_batch && text[..at].trim_end().ends_with(']'))
+                .then_some((done, total))
+        });
         line
     }
+
+    /// `Test: [50/195]` is one batch, whereas `Epoch 1 [50/195] val loss` is a whole evaluation.
+    pub(super) fn is_evaluation_batch(&self) -> bool {
+        let label = self.text.rsplit_once('[').and_then(|(front, _)| words(front).next_back());
+        self.position.is_some() && label.and_then(split_of).is_some()
+    }
+}
+
+/// `50/195` at the start, and what follows.
+fn fraction(text: &str) -> Option<(f64, f64, &str)> {
+    let (done, rest) = number::float(text.trim_start())?;
+    let (total, rest) = number::float(rest.strip_prefix('/')?.trim_start())?;
+    Some((done, total, rest))
+}
+
+/// The split in `0.7 (validation)` and `0.7 on the test set`, from the text after the number.
+fn split_after(text: &str) -> Option<&str> {
+    let text = text.trim_start();
+    let enclosed = text.strip_prefix('(').and_then(|it| it.split_once(')')).map(|(it, _)| it);
+    let named = text.strip_prefix("on ").and_then(|it| words(it).find(|word| *word != "the"));
+    enclosed.or(named).filter(|word| split_of(word).is_some())
+}
+
+/// Where stderr is merged into stdout, a print continues the open line of a tqdm bar.
+pub(super) fn split_after_bar(text: &str) -> Option<(&str, &str)> {
+    let start = text.find("%|").or_else(|| text.find("it ["))?;
+    let mut depth = 0;
+    let end = text[start..].find(|letter| {
+        depth += i32::from(letter == '[') - i32::from(letter == ']');
+        letter == ']' && depth == 0
+    })?;
+    let (bar, rest) = text.split_at(start + end + 1);
+    let has_rate = ["/s", "s/"].iter().any(|it| bar[start..].contains(it));
+    (has_rate && !rest.trim().is_empty() && !rest.starts_with(',')).then_some((bar, rest))
 }
 
 /// "End of training" and "training finished" name no split.
@@ -154,9 +214,14 @@ fn pair_at<'a>(text: &'a str, key: &'a str, after: &'a str) -> Option<(Pair<'a>,
         .strip_prefix([':', '='])
         .or_else(|| gap.strip_prefix(['│', '┃', '|']).filter(|_| is_row()));
     let is_name = key.starts_with(char::is_alphabetic);
-    let spaced = (is_name && closed.starts_with(char::is_whitespace))
+    let spaced = (is_name && closed.starts_with(char::is_whitespace) && !gap.starts_with('('))
         .then(|| gap.strip_prefix("is ").unwrap_or(gap));
     let start = separated.or(spaced)?.trim_start();
+    // In `0.5 -> 0.4` the new value counts.
+    let arrow = start[number::read(start)?.1..].trim_start();
+    let newer =
+        ["-->", "->", "→"].iter().find_map(|it| arrow.strip_prefix(it)).map(str::trim_start);
+    let start = newer.filter(|it| number::read(it).is_some()).unwrap_or(start);
     let (value, length) = number::read(start)?;
     // In `top 1: 0.5` the 1 is part of the name.
     let rest = if separated.is_none() && start[length..].starts_with(':') {
@@ -166,8 +231,11 @@ fn pair_at<'a>(text: &'a str, key: &'a str, after: &'a str) -> Option<(Pair<'a>,
     };
     let is_explicit = separated.is_some() || rest.is_empty() && text.starts_with(key);
     let before = &text[..text.len() - closed.len()];
+    let enclosed =
+        rest.trim_start().strip_prefix('(').and_then(|it| number::float(it.trim_start()));
+    let average = enclosed.filter(|(_, after)| after.starts_with(')')).map(|(it, _)| it);
     (is_explicit || value.is_ok())
-        .then_some((Pair { before, key, value, is_explicit, split: None }, rest))
+        .then_some((Pair { before, key, value, average, is_explicit, split: None }, rest))
 }
 
 impl Pair<'_> {
@@ -180,7 +248,13 @@ impl Pair<'_> {
             let rest = rest.trim_end();
             front = rest.trim_end_matches(|it| is_name_part(it) || it == '\'');
             let word = rest[front.len()..].trim_matches('\'');
-            if !word.starts_with(char::is_alphabetic) || front.ends_with('=') || word.contains('/')
+            // `top 5 accuracy` and `class 1 accuracy` are metrics of their own.
+            let is_index = words(front).next_back().is_some_and(|noun| {
+                ["top", "class", "label", "task"].contains(&&*noun.to_lowercase())
+            });
+            if !(word.starts_with(char::is_alphabetic) || is_index && word.parse::<u32>().is_ok())
+                || front.ends_with('=')
+                || word.contains('/')
             {
                 break;
             }
@@ -195,7 +269,7 @@ impl Pair<'_> {
         let mut parts = self.qualifiers(self.key.len());
         let has_split = parts
             .iter()
-            .map(String::as_str)
+            .flat_map(|part| words(part))
             .chain(words(self.key))
             .any(|it| split_of(it).is_some());
         parts.extend(self.split.filter(|_| !has_split).map(str::to_lowercase));

@@ -15,6 +15,7 @@ pub(super) fn read(text: &str) -> Option<(Result<f64, String>, usize)> {
             rest.trim_start().strip_prefix('/').and_then(|it| float(it.trim_start()))
             && total.fract() == 0.0
             && total > 0.0
+            && value <= total
         {
             (value, rest) = (value / total, after);
         }
@@ -29,17 +30,19 @@ pub(super) fn read(text: &str) -> Option<(Result<f64, String>, usize)> {
     }
     let splits_digits =
         end.strip_prefix([' ', '\u{a0}', '\u{202f}', '\'']).is_some_and(|it| digits(it) == 3);
+    // `train/val loss: 0.1 / 0.9`
+    let has_second = end.strip_prefix(" /").is_some_and(|it| float(it.trim_start()).is_some());
     let is_whole = if let Some(after) = end.strip_prefix('%').or(end.strip_prefix(" %")) {
         // Through text, so that 93.3% is exactly 0.933.
         (value, end) = (format!("{value}e-2").parse().unwrap_or(value), after);
         true
     } else {
-        ends_cleanly(end) && !(is_integer(end) && splits_digits)
+        ends_cleanly(end) && !has_second && !(is_integer(end) && splits_digits)
     };
     let shown = || {
         token
             .split_inclusive(' ')
-            .take(1 + usize::from(splits_digits))
+            .take(1 + usize::from(splits_digits) + 2 * usize::from(has_second))
             .collect::<String>()
             .trim()
             .to_owned()
@@ -59,6 +62,9 @@ fn unwrapped(text: &str) -> Option<&str> {
         text = &text[name + 1..];
     } else if text.starts_with("<tf.Tensor") {
         text = text.split_once("numpy=")?.1;
+    }
+    if let Some(inner) = text.strip_prefix('(') {
+        return float(inner)?.1.starts_with("%)").then_some(inner);
     }
     let inner = text.trim_start_matches('[');
     (inner.len() == text.len() || float(inner)?.1.starts_with(']')).then_some(inner)

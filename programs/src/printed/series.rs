@@ -22,6 +22,7 @@ pub(super) struct Reading {
     pub(super) epoch: Option<f64>,
     /// Whether it has a step counter, so that several in one epoch are deliberate.
     pub(super) has_step: bool,
+    pub(super) batch: Option<f64>,
     /// Whether it is more than a name and a number side by side in a sentence.
     pub(super) is_explicit: bool,
     /// The name that would select it.
@@ -42,6 +43,8 @@ pub(super) struct Series {
     values: Vec<f64>,
     /// The newest reading that counts only if no better one follows in its epoch.
     deferred: Option<Reading>,
+    /// The error if per-batch lines are ever needed: they are of several splits.
+    conflict: Option<String>,
 }
 
 impl Reading {
@@ -99,7 +102,12 @@ impl Series {
         else {
             return Ok(Verdict::Deferred);
         };
-        let ends_epoch = old.epoch.is_some() && new.epoch > old.epoch && new.kind != Kind::Best;
+        if new.kind == Kind::Batch && old.split() != new.split() {
+            self.conflict.get_or_insert_with(|| ambiguous(metric, &old, &new));
+        }
+        let has_wrapped = new.batch.is_some() && new.batch <= old.batch;
+        let is_later = if old.epoch.is_some() { new.epoch > old.epoch } else { has_wrapped };
+        let ends_epoch = is_later && new.kind != Kind::Best && self.conflict.is_none();
         match ends_epoch && !options.single_epoch {
             true if options.resumes => Err(format!(
                 "{metric:?} appears only in progress bars or per-batch lines, such as {:?}, so checkpoints \
@@ -154,8 +162,8 @@ impl Series {
     }
 
     /// At the exit, what is still deferred counts.
-    pub(super) fn finish(&self) -> Option<Reading> {
-        self.deferred.clone()
+    pub(super) fn finish(&self) -> Option<Result<Reading, String>> {
+        self.deferred.clone().map(|reading| self.conflict.clone().map_or(Ok(reading), Err))
     }
 }
 

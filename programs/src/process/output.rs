@@ -122,6 +122,7 @@ impl Output {
             "died with <Signals.SIGKILL",
             "died with <Signals.SIGTERM",
             "SIGKILL(-9)",
+            "process pool was terminated abruptly",
             "got signal: 15",
         ];
         self.tail.iter().any(|line| signs.iter().any(|sign| line.contains(sign)))

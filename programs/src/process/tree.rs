@@ -4,13 +4,14 @@ use crate::environment::MARK;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// A process group, its descendants, and whatever has inherited its [`MARK`].
+/// A process group, its descendants, and whatever has inherited its [`MARK`] or its output.
 #[derive(Debug)]
 pub(super) struct Tree {
     pub(super) root: u32,
     mark: Vec<u8>,
+    pipes: Vec<PathBuf>,
     /// The root's start time. Older processes cannot be members.
     born: u64,
     /// Ids with start times, so that members are still found once they are orphans.
@@ -47,9 +48,9 @@ fn pid(id: u32) -> Option<Pid> {
 }
 
 impl Tree {
-    pub(super) fn new(root: u32, folder: &Path) -> Self {
+    pub(super) fn new(root: u32, folder: &Path, pipes: Vec<PathBuf>) -> Self {
         let mark = format!("{MARK}={}", folder.display()).into_bytes();
-        Self { root, mark, born: stat(root).map_or(0, |it| it.born), known: BTreeSet::new() }
+        Self { root, mark, pipes, born: stat(root).map_or(0, |it| it.born), known: BTreeSet::new() }
     }
 
     pub(super) fn members(&mut self) -> Vec<Stat> {
@@ -73,6 +74,22 @@ impl Tree {
     fn is_marked(&self, id: u32) -> bool {
         let variables = fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
         variables.split(|byte| *byte == 0).any(|variable| variable == self.mark)
+            || [1, 2]
+                .iter()
+                .flat_map(|it| fs::read_link(format!("/proc/{id}/fd/{it}")))
+                .any(|it| self.pipes.contains(&it))
+    }
+
+    /// The files that members have open for writing.
+    pub(super) fn written_files(&mut self) -> impl Iterator<Item = PathBuf> {
+        let tables =
+            self.members().into_iter().flat_map(|it| fs::read_dir(format!("/proc/{}/fd", it.id)));
+        // The link's own permissions show how the file was opened.
+        let links = tables
+            .flatten()
+            .flatten()
+            .filter(|it| it.metadata().is_ok_and(|it| !it.permissions().readonly()));
+        links.flat_map(|link| fs::read_link(link.path()))
     }
 
     pub(super) fn signal_group(&self, signal: Signal) {

@@ -3,7 +3,7 @@
 use super::Rules;
 use super::rules::{extension, foreign, is_config, is_source, matches};
 use crate::{is_inside, place};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -23,6 +23,8 @@ const DEPTH_MAX: usize = 32;
 pub struct Selection {
     /// Sizes by relative path.
     pub files: BTreeMap<String, u64>,
+    /// Folders without selected files; scripts expect to save into them.
+    empty_folders: BTreeSet<String>,
     /// What stays behind, and why.
     pub skipped: BTreeMap<String, &'static str>,
 }
@@ -68,7 +70,9 @@ impl Selection {
             } else if let Some(reason) = by_default.filter(|_| !rules.reaches_into(&name)) {
                 reason
             } else if path.is_dir() && name.matches('/').count() < DEPTH_MAX {
+                let selected = self.files.len();
                 self.walk(&path, &format!("{name}/"), rules, elsewhere, by_default)?;
+                self.empty_folders.extend((self.files.len() == selected).then_some(name));
                 continue;
             } else if path.is_file() && path.to_str().is_some() && fs::File::open(&path).is_ok() {
                 self.files.insert(name, path.metadata().map_err(at(&path))?.len());
@@ -131,6 +135,13 @@ impl Selection {
             header.set_mode(plain_mode(path.metadata().map_err(at(&path))?.permissions().mode()));
             archive.append_data(&mut header, name, &*bytes).map_err(at(&path))?;
         }
+        for name in &self.empty_folders {
+            let mut header = tar::Header::new_gnu();
+            header.set_entry_type(tar::EntryType::Directory);
+            header.set_size(0);
+            header.set_mode(0o700);
+            archive.append_data(&mut header, name, io::empty()).map_err(at(folder))?;
+        }
         archive.into_inner().map_err(at(folder))
     }
 }
@@ -155,12 +166,16 @@ fn default_reason(path: &Path, elsewhere: &[PathBuf]) -> Option<&'static str> {
     }
 }
 
-/// Writes an archive's files into `target`. It may come from anybody, so only regular files with
-/// relative paths are accepted.
+/// Writes an archive's files into `target`. It may come from anybody, so only regular files and
+/// folders with relative paths are accepted.
 pub fn unpack(archive: &[u8], target: &Path) -> io::Result<()> {
     for entry in tar::Archive::new(archive).entries()? {
         let (mut entry, mut bytes) = (entry?, Vec::new());
         let name = entry.path()?.to_string_lossy().into_owned();
+        if entry.header().entry_type().is_dir() && is_inside(&name) {
+            fs::create_dir_all(target.join(name))?;
+            continue;
+        }
         if !entry.header().entry_type().is_file() || !is_inside(&name) {
             return Err(io::Error::other(format!("{name:?} is not a file inside the project")));
         }

@@ -88,6 +88,10 @@ fn normalised(path: &Path) -> PathBuf {
     plain
 }
 
+/// Task runners, and the files that they read.
+const RECIPES: [(&str, &str); 3] =
+    [("make", "Makefile"), ("make", "makefile"), ("just", "justfile")];
+
 /// Every mention is looked up under every root; no data folder is ever listed.
 #[derive(Default)]
 struct Search {
@@ -148,6 +152,7 @@ impl Search {
                         self.add_all(&path, is_config);
                     }
                 } else if is_source(&path)
+                    || RECIPES.iter().any(|(_, file)| path.ends_with(file))
                     || is_config(&path)
                     || extension(&path) == "json" && is_settings
                     || is_argument && is_executable && !name.starts_with('/') && !path.is_symlink()
@@ -223,6 +228,18 @@ impl Search {
                 .filter(|it| it.contains(' '))
                 .map(|it| Mention::Path(it.to_owned())),
         );
+        for statement in text.split(['\n', ';', '&']) {
+            // `cd "$(dirname "$0")/../tools"`
+            let target = statement
+                .split_once("cd ")
+                .and_then(|(_, it)| it.rsplit_once(['$', ')'])?.1.split_once('/'));
+            self.mentions.extend(
+                target.and_then(|(_, it)| tokens(it).next()).map(|it| Mention::Root(it.to_owned())),
+            );
+            let recipes =
+                RECIPES.iter().filter(|(runner, _)| tokens(statement).any(|it| it == *runner));
+            self.mentions.extend(recipes.map(|(_, file)| Mention::Path((*file).to_owned())));
+        }
         let mut previous = "";
         for word in text
             .lines()
@@ -240,7 +257,9 @@ impl Search {
                 self.mentions.extend(
                     relative.into_iter().chain([token]).map(|it| Mention::Argument(it.to_owned())),
                 );
-                if ["-m", "import", "from"].iter().any(|it| previous.ends_with(it))
+                if ["-m", "import", "from", "_target_:", "class_path:"]
+                    .iter()
+                    .any(|it| previous.ends_with(it))
                     || token.contains('.') && !has_file_extension(token)
                 {
                     self.mentions.insert(Mention::Module(format!("{token}.__main__")));

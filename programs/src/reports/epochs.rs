@@ -16,6 +16,9 @@ pub(crate) struct Epochs {
     leading: BTreeSet<String>,
     pub(crate) current: Metrics,
     pub(crate) ready: VecDeque<Metrics>,
+    /// The program's own epoch number for `current`, and for each of `ready`.
+    pub(crate) number: Option<f64>,
+    pub(crate) numbers: VecDeque<Option<u32>>,
     pub(crate) count: u32,
     /// The first metric that came between two epochs, and may belong to either.
     pub(crate) dropped: Option<String>,
@@ -49,6 +52,9 @@ impl Epochs {
                 self.leading = self.current.keys().cloned().collect();
             }
             self.count += 1;
+            let number = self.number.take().or(self.current.get("epoch").copied());
+            self.numbers
+                .push_back(number.filter(|it| it.fract() == 0.0 && *it >= 0.0).map(|it| it as u32));
             self.ready.push_back(std::mem::take(&mut self.current));
         }
     }
