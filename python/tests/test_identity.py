@@ -20,6 +20,8 @@ CHANGES = [
     ("import functools\ng = functools.cache(lambda: @)\ndef f(c): return g()", "1", "2", ""),
     ("import net\ndef f(c): return net.g()", "1", "2", "def g(): return @"),
     ("def f(c):\n    from net import K\n    return K", "1", "2", "K = @"),
+    ("import os\ndef f(c): return os.system('python net.py')", "1", "2", "print(@)"),
+    ("def g(): return @\ndef f(c): return globals()['g']()", "1", "2", ""),
     ("import net\nf = net.make(@)", "1", "2", "def make(k): return lambda c: k"),
 ]
 

@@ -17,6 +17,7 @@ import importlib.util
 import numbers
 import os
 import pathlib
+import pkgutil
 import re
 import sys
 import sysconfig
@@ -117,8 +118,11 @@ class Walk:
         used = []
         for code in _nested(function.__code__):
             self._imports(code, scope.get("__package__"))
-            loads = (it.argval for it in dis.get_instructions(code) if it.opname in ("LOAD_GLOBAL", "LOAD_NAME"))
+            loads = [it.argval for it in dis.get_instructions(code) if it.opname in ("LOAD_GLOBAL", "LOAD_NAME")]
             used += [(name, scope[name]) for name in loads if name in scope]
+            if {"globals", "eval"} & set(loads):
+                used += [(name, it) for name, it in sorted(scope.items()) if _is_defined_in(it, scope)]
+            self._named_files(code, [scope.get(name) for name in loads if name != "__file__"])
         cells = [cell.cell_contents for cell in function.__closure__ or () if "empty>" not in repr(cell)]
         if scope.get("__name__") != "__main__":
             self._file(scope.get("__file__"))
@@ -153,11 +157,31 @@ class Walk:
             if step.opname == "IMPORT_NAME" and (package or not level.argval):
                 name = importlib.util.resolve_name("." * level.argval + step.argval, package)
                 names += [name, *(f"{name}.{member}" for member in members.argval or ())]
+        # `import_module(f"models.{name}")` may be any module of that package.
+        for prefix in [name for name in names if name.endswith(".") and name[0] != "."]:
+            folders = [os.path.join(folder, *prefix.split(".")) for folder in sys.path]
+            names += [module.name for module in pkgutil.iter_modules(folders, prefix)]
         for spec in (spec for name in names for spec in _specs(name)):
-            module = self._file(spec.origin)
-            for inner in _nested(module) if module else ():
-                self.files.add(inner.co_filename)
-                self._imports(inner, spec.parent)
+            self._follow(spec.origin, spec.parent)
+
+    def _follow(self, path: Optional[str], package: Optional[str]) -> None:
+        module = self._file(path)
+        for inner in _nested(module) if module else ():
+            self.files.add(inner.co_filename)
+            self._imports(inner, package)
+
+    def _named_files(self, code: types.CodeType, values: list[Any]) -> None:
+        """Scripts that a function may start, and configuration that it may read."""
+        writes = "w" in code.co_consts or {"write_text", "to_yaml"} & set(code.co_names)
+        kinds = "py|sh" if writes else "py|sh|ya?ml|toml"
+        texts = [str(it) for it in (*code.co_consts, *values) if isinstance(it, (str, tuple, pathlib.PurePath))]
+        for word in re.findall(r"[\w./-]+", " ".join(text[:4096] for text in texts)):
+            if re.search(rf"\.({kinds})$", word) and os.path.abspath(word) != os.path.abspath(code.co_filename):
+                self._follow(os.path.abspath(word), None)
+
+
+def _is_defined_in(value: Any, scope: dict[str, Any]) -> bool:
+    return isinstance(value, (type, types.FunctionType)) and value.__module__ == scope.get("__name__")
 
 
 def _nested(code: types.CodeType) -> list[types.CodeType]:

@@ -14,18 +14,16 @@ from . import programs
 
 _is_standalone = "pytorch_lightning" in sys.modules or not importlib.util.find_spec("lightning")
 _package = "pytorch_lightning" if _is_standalone and "lightning" not in sys.modules else "lightning.pytorch"
-# Lightning runs these last, after the module has logged its epoch and `EarlyStopping` has seen it.
-_Checkpoint: Any = importlib.import_module(f"{_package}.callbacks").Checkpoint
+_callbacks: Any = importlib.import_module(f"{_package}.callbacks")
 
 programs.send("announce", {})
 
 
-class WallabyCallback(_Checkpoint):  # type: ignore[misc]
+class WallabyCallback(_callbacks.Callback):  # type: ignore[misc]
     """Saves a checkpoint and reports the logged metrics after each epoch that was validated."""
 
     def __init__(self) -> None:
         self._path = programs.folder() / "lightning.ckpt"
-        self._is_validated = False
 
     @property
     def checkpoint(self) -> Optional[str]:
@@ -35,6 +33,19 @@ class WallabyCallback(_Checkpoint):  # type: ignore[misc]
     def on_train_start(self, trainer: Any, pl_module: Any) -> None:
         if self.checkpoint and trainer.global_step == 0:
             raise RuntimeError("this trial resumes: call trainer.fit(..., ckpt_path=callback.checkpoint)")
+        if not any(isinstance(callback, _Reporter) for callback in trainer.callbacks):
+            trainer.callbacks.append(_Reporter(str(self._path)))
+
+
+class _Reporter(_callbacks.Checkpoint):  # type: ignore[misc]
+    """Lightning runs a `Checkpoint` last, after the module has logged its epoch and `EarlyStopping` has seen it.
+
+    It is added late because one that is passed to `Trainer` replaces the default `ModelCheckpoint`.
+    """
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._is_validated = False
 
     def on_validation_end(self, trainer: Any, pl_module: Any) -> None:
         self._is_validated = trainer.state.fn == "fit" and not trainer.sanity_checking

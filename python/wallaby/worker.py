@@ -61,6 +61,12 @@ def _call(function):
     _seed(int(os.environ["WALLABY_SEED"]))
     result = function(json.loads(os.environ["WALLABY_CONFIG"]))
     returned = programs.numbers(result if isinstance(result, dict) else {os.environ["WALLABY_METRIC"]: result})
+    multiprocessing = sys.modules.get("multiprocessing")
+    for child in multiprocessing.active_children() if multiprocessing else ():
+        # Python's exit would wait for it forever.
+        timer = threading.Timer(10, child.kill)
+        timer.daemon = True
+        timer.start()
     if returned:
         programs.send("returned", returned)
     elif result is not None:
