@@ -19,6 +19,7 @@ pub(crate) fn doubts(understood: &Understood) -> Vec<String> {
         .chain(unstopped(understood))
         .chain(restarts(understood))
         .chain(empty_flag(understood))
+        .chain(misread_placeholder(understood))
         .chain(single_epoch(understood))
         .collect()
 }
@@ -112,6 +113,28 @@ fn empty_flag(understood: &Understood) -> Option<String> {
                  [true, false] and write {{{name}:{flag}}} in model.command"
             )
         })
+    })
+}
+
+/// A placeholder whose value would not reach the script as it is meant.
+fn misread_placeholder(understood: &Understood) -> Option<String> {
+    let spec = &understood.spec;
+    let command = spec.models.0.first()?.get("command")?.as_text()?;
+    let folder = crate::code::folder_of(&spec.models)?;
+    spec.search.space.domains.iter().find_map(|(name, domain)| {
+        if command.contains(&format!("{{{name}:.")) {
+            return Some(format!("model.command: number formats are not supported; write {{{name}}}"));
+        }
+        matches!(domain, Domain::Choice(values) if values.contains(&false.into())).then_some(())?;
+        let (before, _) = ["", ":py"].iter().find_map(|form| command.split_once(&format!("{{{name}{form}}}")))?;
+        let option = before.split_whitespace().next_back()?.trim_end_matches('=');
+        let is_trap = |call: &str| call.contains("type=bool") && call.split(['"', '\'']).any(|it| it == option);
+        let sources = crate::code::sources_of(&understood.file);
+        let path = sources.paths().find(|path| std::fs::read_to_string(folder.join(path)).is_ok_and(|it| it.split("add_argument").any(is_trap)))?;
+        Some(format!(
+            "{path} parses {option} with type=bool, which reads \"false\" as true; use action=\"store_true\" \
+             there, and {{{name}:{option}}} in model.command"
+        ))
     })
 }
 

@@ -199,3 +199,8 @@ fn without_faults_programs_repeat_no_epoch_even_on_unequal_nodes_beside_another_
         }
     }
 }
+
+#[test]
+fn a_hung_program_is_stopped_once_its_trial_has_ended_elsewhere() {
+    assert!(history_of(91_003_059, &Scenario::draw(91_003_059)).faults > 0);
+}

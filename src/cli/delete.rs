@@ -4,6 +4,8 @@ use super::{Outcome, report, show};
 use crate::cluster::{ClusterArgs, block_on};
 use crate::error::Code;
 use clap::Args;
+use std::time::{Duration, Instant};
+use wallaby_actors::cluster::api_types::{StudyPhase, WantedPhase};
 
 /// Remove an ended study from a cluster; without --yes only show it
 #[derive(Debug, Args)]
@@ -30,7 +32,17 @@ pub(super) fn delete(args: &DeleteArgs) -> Outcome {
     let name = &args.study;
     let found = block_on(async { Ok(client.study(name).await?) })?;
     if args.yes {
-        block_on(async { Ok(client.remove(name).await?) })?;
+        block_on(async {
+            // Cancelled programs have a grace period.
+            let began = Instant::now();
+            while found.wanted == WantedPhase::Cancelled
+                && client.study(name).await?.phase != StudyPhase::Ended
+                && began.elapsed() < Duration::from_secs(60)
+            {
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            Ok(client.remove(name).await?)
+        })?;
         show(&format!("{name} is removed\n"));
         return Ok(Code::Done);
     }

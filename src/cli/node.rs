@@ -25,7 +25,8 @@ A new cluster begins when as many nodes have found each other as are to vote (--
 node joins it, also one that has lost its disk.
 
 Ctrl-C ends the node; started again, it continues. It first finishes its units and hands over its vote
-and the data that only it has, for 8 seconds at most. A second Ctrl-C ends it at once.
+and the data that only it has, for 8 seconds at most. A second Ctrl-C ends it at once. SIGTERM is passed
+on to users' programs immediately, and they get their budget.grace_period.
 
 Each setting is a key of the configuration file, a variable and a flag. A flag is stronger than a
 variable, and a variable is stronger than the file. The file is not needed if the others say all.")]

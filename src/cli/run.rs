@@ -459,7 +459,7 @@ fn announce(run: &OpenRun, slots: u32, numerics: Digest, manner: Manner) {
     }
     let (trials, epochs) = (spec.trials_max(), spec.budget.epochs);
     if let (true, Inputs::Named { lag }) = (spec.search.sampler.learns(), spec.search.inputs)
-        && slots > lag + 1
+        && u64::from(slots).min(trials) > u64::from(lag) + 1
     {
         report(&format!(
             "{slots} slots, and {} trials under way at once, so that others can learn from them: \

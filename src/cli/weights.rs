@@ -69,7 +69,8 @@ fn write_files(folder: &Path, state: &[u8], is_last: bool) -> Outcome {
         .map_err(|_| Error::Usage("--files is for commands and functions; use --out".to_owned()))?;
     let files = if is_last { checkpoint.files } else { checkpoint.into_epoch_files() };
     if files.is_empty() {
-        report("its $WALLABY_FOLDER was empty then; --last gives the files that it ended with");
+        let hint = if is_last { "" } else { "; --last gives the files that it ended with" };
+        report(&format!("its $WALLABY_FOLDER was empty then{hint}"));
     }
     for (name, bytes) in files {
         let path = folder.join(name);

@@ -21,7 +21,11 @@ pub(crate) fn failure_lines(groups: &[FailureGroup], study: &str) -> Vec<String>
     });
     let more = (groups.len() > GROUPS_MAX)
         .then(|| format!("  and {} other errors", groups.len() - GROUPS_MAX));
-    head.into_iter().chain(lines).chain(more).collect()
+    let has_timeouts = groups.iter().any(|group| group.error.contains("budget.trial_timeout"));
+    let longer = has_timeouts.then(|| {
+        format!("  `wallaby extend {study} --trial-timeout TIME` raises that limit first")
+    });
+    head.into_iter().chain(lines).chain(more).chain(longer).collect()
 }
 
 /// Failures, warnings about the program, and repeated epochs.

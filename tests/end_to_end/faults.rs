@@ -23,7 +23,8 @@ fn a_model_that_panics_fails_its_trial_after_three_tries_and_no_other() {
     let expected = sandbox.undisturbed(&[]);
     let run = sandbox.study("run", &[]).faults("panic:3").finish().expect(0);
     assert_eq!(run.out.matches("the model panicked: injected into trial 3").count(), 3, "{run:#?}");
-    assert_eq!(run.err, "", "a caught panic is told once, in the story");
+    assert_eq!(run.err.lines().count(), 2, "only the summary of failures: {}", run.err);
+    assert!(run.err.contains("1 × the model panicked"));
     assert!(run.out.contains("trial 3 failed; the study goes on"));
     let hashes = sandbox.hashes("run");
     assert!(hashes.contains("3 0 -\n"), "{hashes}");

@@ -355,6 +355,7 @@ impl Coordinator {
         let made = event.made();
         let resident = match &event {
             Event::UnitFinished(attempt, output) if output.holds_slot() => Some(*attempt),
+            Event::UnitRunning(attempt) if self.is_obsolete(id, attempt) => Some(*attempt),
             _ => None,
         };
         self.tell(id, event);
@@ -366,6 +367,15 @@ impl Coordinator {
             self.garbage.acquit(state);
             self.tell_of_copies(id, state);
         }
+    }
+
+    /// Whether a running unit's study is deleted, or its trial is a program that has ended
+    /// elsewhere. Such a unit can take hours.
+    fn is_obsolete(&self, id: StudyId, attempt: &Try) -> bool {
+        self.studies.get(id).map(LedStudy::study).is_none_or(|study| {
+            study.creation.spec.keeps_slots()
+                && study.trial(attempt.unit.trial).is_some_and(|it| it.end.is_some())
+        })
     }
 
     /// Others may have had the state of a result before this study needed it.

@@ -65,8 +65,10 @@ impl NodeProcess {
         let mut command = Command::new(&program);
         command.arg("node").arg("--config").arg(self.folder.join("node.toml"));
         // What is said of this shell's cluster is not said of this node.
-        let theirs =
-            |name: &str| ["WALLABY_CLUSTER", "WALLABY_NODE"].iter().any(|p| name.starts_with(p));
+        let theirs = |name: &str| {
+            ["WALLABY_CLUSTER", "WALLABY_NODE"].iter().any(|p| name.starts_with(p))
+                && name != "WALLABY_NODE_ENV"
+        };
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(theirs)) {
             command.env_remove(name);
         }

@@ -40,12 +40,13 @@ fn files_and_execute_bits_travel_and_the_home_directory_outlives_a_study() {
         &["search.space.x = [1, 2]", "code.exclude = '*.tmp'"],
         "",
     );
-    let script = "#!/bin/sh -eu\ntest -n \"$USER\" -a -z \"${PRIVATE:-}\" -a ! -e old.tmp -a ! -e c\n\
+    let script = "#!/bin/sh -eu\ntest -n \"$USER\" -a -z \"${PRIVATE:-}\" -a ! -e old.tmp -a ! -e c -a -d out\n\
                   [ -e ~/$1 ] || { touch ~/$1; [ $1 = 2 ]; }\necho loss: $(wc -c < data/weights.bin)";
     sandbox.write("run", script);
     std::fs::set_permissions(sandbox.path("run"), PermissionsExt::from_mode(0o755)).unwrap();
     sandbox.write("data/weights.bin", vec![0xff; 20_000_000]);
     sandbox.write("old.tmp", "");
+    sandbox.write("out/.gitkeep", "");
     let dev = Dev::start_with(&sandbox, "1", |dev| dev.variable("PRIVATE", "yes"));
     dev.wallaby(&["submit", "study.toml"])
         .finish()
@@ -57,5 +58,38 @@ fn files_and_execute_bits_travel_and_the_home_directory_outlives_a_study() {
     assert_eq!(dev.wallaby(&["wait", "study"]).finish().expect(0).err, "");
     assert_eq!(submit_and_wait(&dev, "next", &["--seed", "1"]).err, "");
     assert_eq!(dev.json(&["best", "next", "--json"])["objective"], 2e7);
+    dev.end();
+}
+
+#[test]
+fn small_requests_do_not_starve_a_large_one() {
+    let keys = [
+        "search.space.x = { low = 0.1, high = 0.5 }",
+        "search.sampler = 'random'",
+        "budget.trials = 2",
+    ];
+    let sandbox = project("model.command = 'sleep {x}; echo loss: 1'", &keys, "");
+    let dev = Dev::start_with(&sandbox, "1", |dev| {
+        dev.argument("--slots=2").variable("CUDA_VISIBLE_DEVICES", "0,1")
+    });
+    dev.said(&["submit", "study.toml", "--set", "budget.trials=10000"]);
+    submit_and_wait(&dev, "large", &["--set", "resources.gpus=2"]);
+    assert_eq!(dev.json(&["status", "study", "--json"])["phase"], "running");
+    dev.said(&["cancel", "study"]);
+    dev.said(&["delete", "study", "--yes"]);
+    dev.end();
+}
+
+#[test]
+fn a_draining_node_finishes_a_program_that_cannot_resume() {
+    let script = "for n in range(12): time.sleep(0.5); print('loss:', n)";
+    let sandbox = project(COMMAND, &["search.space.x = [1, 2]", "budget.epochs = 12"], script);
+    let dev = Dev::start(&sandbox, "2", "");
+    dev.said(&["submit", "study.toml"]);
+    eventually(|| dev.json(&["status", "study", "--json"])["units_done"].as_u64() > Some(4));
+    let nodes = dev.json(&["nodes", "--json"]);
+    let follower = nodes.as_array().unwrap().iter().find(|node| node["role"] != "leader").unwrap();
+    dev.said(&["drain", follower["name"].as_str().unwrap()]);
+    assert_eq!(dev.wallaby(&["wait", "study"]).finish().expect(0).err, "");
     dev.end();
 }

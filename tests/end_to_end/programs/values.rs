@@ -101,3 +101,11 @@ fn the_files_of_the_best_epoch_of_the_end_and_of_the_top_trials_are_kept() {
         .map(|it| sandbox.read(&format!("{it}/model")));
     assert_eq!(kept, ["1 1", "final", "2 1"]);
 }
+
+#[test]
+fn check_warns_of_a_boolean_that_argparse_always_reads_as_true() {
+    let command = "model.command = 'python3 train.py --bn {x}'";
+    let sandbox =
+        project(command, &["search.space.x = [true, false]"], "p.add_argument('--bn', type=bool)");
+    sandbox.wallaby(&["check", "study.toml"]).finish().expect(0).complains("{x:--bn}");
+}

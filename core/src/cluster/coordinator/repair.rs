@@ -5,6 +5,7 @@ use super::led_study::LedStudy;
 use super::{ClusterRecord, Coordinator, REVIEW_MILLIS};
 use crate::cluster::diary::Happening;
 use crate::cluster::placement::{self, Placement, Room};
+use crate::cluster::record::StudyId;
 use crate::ids::{Digest, Moment, NodeId};
 use crate::record::Blob;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,15 @@ impl Coordinator {
         let mut rooms: BTreeMap<Digest, Vec<Room>> = BTreeMap::new();
         let mut moved = Vec::new();
         for id in self.studies.live_ids() {
+            let finishing = self.finishing(id);
+            if !finishing.is_empty() {
+                self.review_placements();
+            }
+            let absent: Vec<Room> = finishing
+                .into_iter()
+                .map(|node| Room { node, slots: 1, bytes: 0 })
+                .chain(absent.iter().copied())
+                .collect();
             let Some(study) = self.studies.get(id) else { continue };
             let class = study.class();
             let rooms_here = rooms.entry(class).or_insert_with(|| self.rooms(&class));
@@ -56,6 +66,15 @@ impl Coordinator {
             self.hosts.nodes().collect::<Vec<_>>().iter().for_each(|it| self.offer_anew(id, *it));
         }
         self.find_misplaced_data();
+    }
+
+    /// Draining nodes on which programs of a study still run. They keep its data until then.
+    fn finishing(&self, id: StudyId) -> BTreeSet<NodeId> {
+        if !self.studies.get(id).is_some_and(|it| it.study().creation.spec.keeps_slots()) {
+            return BTreeSet::new();
+        }
+        let nodes = self.slots.iter().filter(|(_, owner)| **owner == id).map(|(slot, _)| slot.node);
+        nodes.filter(|node| self.hosts.get(*node).is_some_and(|host| host.draining)).collect()
     }
 
     /// Where a study's data should lie from now on, if not where it is.

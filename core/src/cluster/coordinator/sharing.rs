@@ -14,7 +14,7 @@ impl Coordinator {
     pub(super) fn share_slots(&mut self) {
         let live = self.studies.live_ids();
         if let [only] = live[..] {
-            return self.offer_slots(only, Bounds::default());
+            return self.offer_slots(only, Bounds::default(), None);
         }
         let running = |id| self.studies.engine(id).map_or(0, |engine| engine.slots_held());
         let mut claims: BTreeMap<StudyId, Claim> = BTreeMap::new();
@@ -27,21 +27,43 @@ impl Coordinator {
         let wants_more = |id: &StudyId| claims[id].demand > running(*id);
         let wanting: BTreeSet<StudyId> = live.iter().copied().filter(wants_more).collect();
         let mut order = live.clone();
-        order.sort_by_key(|id| (running(*id) * 1000 / shares[id].max(1), *id));
+        let had = |id: &StudyId| self.studies.get(*id)?.request().map(|_| claims[id].had);
+        order.sort_by_key(|id| (running(*id) * 1000 / shares[id].max(1), had(id), *id));
+        let mut starved = order.iter().filter(|id| running(**id) == 0 && shares[*id] > 0);
+        let awaited = starved.find_map(|id| Some((*id, self.awaited_node(*id)?)));
         for id in &order {
             let contended = wanting.iter().any(|other| other != id);
             let bounds = Bounds { units_max: shares[id], contended, ..Bounds::default() };
-            self.offer_slots(*id, bounds);
+            self.offer_slots(*id, bounds, awaited);
         }
-        order.into_iter().for_each(|id| self.offer_slots(id, Bounds::default()));
+        order.into_iter().for_each(|id| self.offer_slots(id, Bounds::default(), awaited));
     }
 
-    fn offer_slots(&mut self, id: StudyId, mut bounds: Bounds) {
+    /// If other studies' trials leave no node enough resources: one on which they must start no
+    /// more, or small requests would starve a large one.
+    fn awaited_node(&self, id: StudyId) -> Option<NodeId> {
+        let (request, mut first) = (self.studies.get(id)?.request()?, None);
+        for (node, host) in self.hosts.iter().filter(|(_, host)| !host.draining && host.slots > 0) {
+            let Some(capacity) = host.capacity.filter(|it| it.fits(&request, &[]) > 0) else {
+                continue;
+            };
+            let owners =
+                (0..host.slots).filter_map(|index| self.slots.get(&SlotId { node, index }));
+            let others: Vec<_> = owners.filter_map(|it| self.studies.get(*it)?.request()).collect();
+            if capacity.fits(&request, &others) > 0 {
+                return None;
+            }
+            first.get_or_insert(node);
+        }
+        first
+    }
+
+    fn offer_slots(&mut self, id: StudyId, mut bounds: Bounds, awaited: Option<(StudyId, NodeId)>) {
         // Of all studies together one at a time: else one would be blamed for another's.
         let runs_suspect = |study: &LedStudy| study.engine().is_some_and(Engine::runs_suspect);
         bounds.suspects =
             !self.studies.live().any(|(other, study)| other != id && runs_suspect(study));
-        self.limit_by_resources(id);
+        self.limit_by_resources(id, awaited);
         let Some(engine) = self.studies.engine_mut(id) else { return };
         engine.set_bounds(bounds);
         engine.reconsider(self.now);
@@ -49,7 +71,7 @@ impl Coordinator {
     }
 
     /// Leaves a study only as many idle slots of each node as the free resources allow.
-    fn limit_by_resources(&mut self, id: StudyId) {
+    fn limit_by_resources(&mut self, id: StudyId, awaited: Option<(StudyId, NodeId)>) {
         let Some(request) = self.studies.get(id).and_then(LedStudy::request) else { return };
         for (node, host) in self.hosts.iter() {
             let Some(capacity) = host.capacity else { continue };
@@ -58,7 +80,10 @@ impl Coordinator {
             }
             let slots = (0..host.slots).map(|index| SlotId { node, index });
             let owners = slots.clone().filter_map(|slot| self.slots.get(&slot).copied());
-            let (own, others): (Vec<_>, Vec<_>) = owners.partition(|owner| *owner == id);
+            let (own, mut others): (Vec<_>, Vec<_>) = owners.partition(|owner| *owner == id);
+            others.extend(
+                awaited.filter(|(study, at)| *study != id && *at == node).map(|(study, _)| study),
+            );
             let others: Vec<_> =
                 others.iter().filter_map(|it| self.studies.get(*it)?.request()).collect();
             let room = (capacity.fits(&request, &others) as usize).saturating_sub(own.len());

@@ -7,6 +7,7 @@ use wallaby::wallaby_core::ids::Digest;
 use wallaby::wallaby_core::record::{Blob, Creation, Manifest};
 use wallaby::wallaby_core::space::{Domain, Scale, Space};
 use wallaby::wallaby_core::spec::{PolicyKind, SamplerKind, Spec};
+use wallaby_core::encoding::{Format, encode};
 
 #[track_caller]
 fn refused(wire: &Wire, node: SocketAddr, line: &str, body: &[u8], statuses: &[u16]) {
@@ -167,9 +168,9 @@ pub(super) fn studies(wire: &Wire, node: SocketAddr) {
     for breaks in broken {
         let mut creation = creation();
         breaks(&mut creation);
-        refused(wire, node, line, &postcard::to_stdvec(&creation).unwrap(), &[400]);
+        refused(wire, node, line, &encode(&creation, Format::V3), &[400]);
     }
-    let unknown_data = postcard::to_stdvec(&creation()).unwrap();
+    let unknown_data = encode(&creation(), Format::V2);
     refused(wire, node, line, &unknown_data, &[409]);
     refused(wire, node, "POST /v1/studies?name=a%2Fb", &unknown_data, &[400]);
     refused(wire, node, "POST /v1/studies?priority=0", &unknown_data, &[400]);
