@@ -204,3 +204,8 @@ fn without_faults_programs_repeat_no_epoch_even_on_unequal_nodes_beside_another_
 fn a_hung_program_is_stopped_once_its_trial_has_ended_elsewhere() {
     assert!(history_of(91_003_059, &Scenario::draw(91_003_059)).faults > 0);
 }
+
+#[test]
+fn a_leader_without_a_quorum_removes_no_checkpoint_that_the_journal_still_needs() {
+    assert!(history_of(91_015_459, &Scenario::draw(91_015_459)).faults > 0);
+}

@@ -82,7 +82,7 @@ pub struct Coordinator {
     account: Account,
     tickets: u64,
     /// Batches that are not durable yet: the last record of each study in them.
-    pending: VecDeque<(Ticket, BTreeMap<StudyId, Seq>)>,
+    pending: VecDeque<(Ticket, BTreeMap<StudyId, Seq>, Moment)>,
     /// The blobs of studies that are being removed, each with the batch that tells of it.
     leaving: Vec<(Ticket, BTreeSet<Digest>)>,
     commands: VecDeque<ClusterCommand>,
@@ -389,11 +389,11 @@ impl Coordinator {
 
     fn durable(&mut self, ticket: Ticket) {
         self.let_go(ticket);
-        while let Some((first, _)) = self.pending.front() {
+        while let Some((first, _, _)) = self.pending.front() {
             if *first > ticket {
                 break;
             }
-            let Some((_, studies)) = self.pending.pop_front() else { break };
+            let Some((_, studies, _)) = self.pending.pop_front() else { break };
             studies.into_iter().for_each(|(id, seq)| self.tell(id, Event::Appended(seq)));
         }
     }
@@ -483,7 +483,7 @@ impl Coordinator {
         }
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
-        self.pending.push_back((ticket, last));
+        self.pending.push_back((ticket, last, self.now));
         // Before everything that follows from earlier decisions, after all earlier batches.
         self.commands.push_back(ClusterCommand::Append { ticket, records });
     }

@@ -57,7 +57,7 @@ impl Coordinator {
         let has_data = || study.data().all(|blob| self.hosts.holders(blob).next().is_some());
         study.engine().is_some_and(|engine| engine.running_len() == 0)
             && !self.decided.iter().any(is_its)
-            && self.pending.iter().all(|(_, studies)| !studies.contains_key(&id))
+            && self.pending.iter().all(|(_, studies, _)| !studies.contains_key(&id))
             && (self.all_members_stay() || has_data())
     }
 

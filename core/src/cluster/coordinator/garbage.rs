@@ -145,8 +145,12 @@ impl Coordinator {
             self.garbage.doubt(node, self.now);
             self.commands.push_back(ClusterCommand::Ask { node });
         }
+        // Without a quorum, the decision that made a blob useless may never become durable.
+        let lag = self.pending.front().map_or(0, |(.., at)| self.now.millis_since(*at));
         while let Some((blob, node)) = self.garbage.useless.pop_due(self.now) {
-            if self.is_useless_on(node, &blob) {
+            if lag > USELESS_MILLIS / 2 {
+                self.garbage.suspect(node, blob, self.now);
+            } else if self.is_useless_on(node, &blob) {
                 self.remove_from(node, blob);
             }
         }
