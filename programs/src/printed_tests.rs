@@ -82,6 +82,7 @@ fn names_may_have_several_words() {
 
 #[test]
 fn a_number_is_read_whole_or_rejected() {
+    assert!(values("params", "params: 101 K").is_err());
     for (text, value) in [
         ("1,234.5", 1234.5),
         ("1,234,567", 1_234_567.0),

@@ -113,6 +113,8 @@ fn ends_cleanly(rest: &str) -> bool {
     let mut letters = rest.chars();
     match letters.next() {
         None => true,
+        // `Total params: 101 K`
+        _ if ["k", "K", "M", "B"].contains(&rest.trim()) => false,
         Some(',' | '.' | ':' | '-') => !letters.next().is_some_and(|it| it.is_ascii_digit()),
         Some(next) => next.is_whitespace() || ";|│┃()[]}>\"'!*，".contains(next),
     }
