@@ -42,6 +42,7 @@ pub(crate) fn predict(
     let data = Source { delimiter: source.delimiter, header: source.header, ..data.clone() };
     let rows =
         data.read_unlabelled_with(file.data.spec.decimal, &facts.transform, &facts.problem, keep)?;
+    rows.warnings.iter().for_each(|warning| warn(warning));
     match facts.transform.horizon {
         0 => {}
         1 => warn("each answer is for the step after its row"),

@@ -14,6 +14,7 @@ pub(crate) struct CsvRows {
     records: Records,
     heads: Vec<ColumnHead>,
     ended: bool,
+    keeps_empty_rows: bool,
 }
 
 impl CsvRows {
@@ -23,13 +24,17 @@ impl CsvRows {
     /// Nothing in it, or names that do not tell the columns apart.
     pub(crate) fn open(file: &DataFile, dialect: Dialect) -> Result<Self, DataError> {
         let mut records = Records::open(file, dialect.delimiter)?;
+        for _ in 0..dialect.title_rows {
+            records.advance()?;
+        }
         if !records.advance()? {
             let path = file.name.to_string();
             return Err(DataError::NoRows { path, found: "is empty", expected: "rows" });
         }
         let names = records.record().iter().map(|cell| if dialect.header { cell } else { "" });
         let heads = heads::of(&file.name, names.map(|name| (name, Form::Text)))?;
-        let mut rows = Self { records, heads, ended: false };
+        let mut rows =
+            Self { records, heads, ended: false, keeps_empty_rows: dialect.keeps_empty_rows };
         if dialect.header {
             rows.advance()?;
         }
@@ -43,7 +48,9 @@ impl CsvRows {
                 self.ended = true;
                 return Ok(false);
             }
-            if !self.records.record().iter().all(is_blank) {
+            if self.keeps_empty_rows && self.is_whole()
+                || !self.records.record().iter().all(is_blank)
+            {
                 return Ok(true);
             }
         }

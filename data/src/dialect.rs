@@ -21,6 +21,10 @@ pub(crate) struct Dialect {
     pub(crate) delimiter: u8,
     /// Whether the first record names the columns.
     pub(crate) header: bool,
+    /// Records above the header.
+    pub(crate) title_rows: usize,
+    /// Whether `,,` is a row of missing values, rather than padding.
+    pub(crate) keeps_empty_rows: bool,
 }
 
 impl Dialect {
@@ -31,15 +35,25 @@ impl Dialect {
         header: Option<bool>,
         target: Option<&ColumnRef>,
     ) -> Result<Self, DataError> {
+        let stated = delimiter.is_some();
         let delimiter = match delimiter {
             Some(delimiter) => usable(delimiter)?,
             None => likely_delimiter(file),
         };
+        if let (Some(ColumnRef::Name(name)), None | Some(true)) = (target, header) {
+            let mut candidates =
+                [delimiter].into_iter().chain(DELIMITERS.into_iter().filter(|_| !stated));
+            let found =
+                candidates.find_map(|it| Some((it, header_row(&sample(file, it).ok()?, name)?)));
+            if let Some((delimiter, title_rows @ 1..)) = found {
+                return Ok(Self { delimiter, header: true, title_rows, keeps_empty_rows: false });
+            }
+        }
         let header = match header {
             Some(header) => header,
             None => has_header(&sample(file, delimiter)?, target),
         };
-        Ok(Self { delimiter, header })
+        Ok(Self { delimiter, header, title_rows: 0, keeps_empty_rows: false })
     }
 }
 
@@ -106,6 +120,14 @@ fn is_value(cell: &str) -> bool {
     let starts = cell.trim_start_matches(['+', '-', '.', ',', '$', '€', '£']);
     starts.starts_with(|letter: char| letter.is_ascii_digit())
         && cell.chars().all(|letter| letter.is_ascii_digit() || "+-.,:/ eETZ%$€£".contains(letter))
+}
+
+/// The record that has the column `name`, if all above it have fewer filled cells.
+fn header_row(sample: &[StringRecord], name: &str) -> Option<usize> {
+    let filled =
+        |record: &StringRecord| record.iter().filter(|cell| !cell.trim().is_empty()).count();
+    let at = sample.iter().position(|record| record.iter().any(|cell| cell.trim() == name))?;
+    sample[..at].iter().all(|title| filled(title) < filled(&sample[at])).then_some(at)
 }
 
 /// Whether the first record names the columns.

@@ -4,6 +4,7 @@ use crate::cell::moment_of;
 use crate::mistake::{Mistake, counted};
 use crate::partition::Width;
 use crate::rows::{Cells, Chunk, ColumnHead, Form};
+use crate::schema_check::SchemaCheck;
 use crate::seen::Example;
 use crate::transform::{Becomes, Transform, number_in, word_in};
 use std::collections::HashMap;
@@ -64,6 +65,18 @@ impl<'a> Encoder<'a> {
             }
             false => Err(missing),
         }
+    }
+
+    /// A check for each column that it reads.
+    pub(crate) fn schema_checks(&self) -> Vec<SchemaCheck<'a>> {
+        let used = self
+            .transform
+            .columns
+            .iter()
+            .filter(|it| !matches!(it.becomes, Becomes::Unused { .. }));
+        used.zip(&self.columns)
+            .map(|(column, found)| SchemaCheck::new(column, found.at, found.form))
+            .collect()
     }
 
     /// The inputs of all rows of a chunk.

@@ -81,6 +81,9 @@ impl Files {
         files.left_out = match &files.reading {
             Reading::Parquet => ParquetRows::open(&first, &files.encoded, false)?.left_out().into(),
             Reading::JsonLines(keys) => json_rows::left_out(keys).into(),
+            Reading::Csv(Dialect { title_rows: rows @ 1.., .. }) => {
+                [format!("{} above the header", counted(*rows as u64, "row", "rows"))].into()
+            }
             Reading::Numpy => numpy::left_out(&first)?.into(),
             Reading::Images(album) if album.foreign > 0 => {
                 let images = counted(album.foreign as u64, "image", "images");
@@ -95,6 +98,14 @@ impl Files {
             }
         }
         Ok(files)
+    }
+
+    /// The same files, with rows that have only empty cells.
+    pub(crate) fn with_empty_rows(mut self) -> Self {
+        if let Reading::Csv(dialect) = &mut self.reading {
+            dialect.keeps_empty_rows = true;
+        }
+        self
     }
 
     /// The same files, of which `others` are other parts.

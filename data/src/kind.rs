@@ -1,6 +1,7 @@
 //! What a column is and what is learnt: decided from the counts of the first pass, and said in words.
 
 use crate::error::DataError;
+use crate::format::Format;
 use crate::look::Look;
 use crate::marks::NEARLY_ALL;
 use crate::mistake::{Mistake, Mistakes, counted, grouped};
@@ -62,6 +63,10 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
         return Err(DataError::Mistakes(Mistakes(mistakes)));
     }
     let task = task.expect("without a task there is a mistake");
+    let has_images = kinds.iter().any(|kind| matches!(kind, Kind::Image(_)));
+    if spec.task.is_none() && task.task == TaskKind::Classification && !has_images {
+        remarks.extend(doubtful_classes(target));
+    }
     let images = kinds.iter().zip(&look.columns).filter(|(kind, _)| matches!(kind, Kind::Image(_)));
     let images: Vec<&str> = images.map(|(_, seen)| &*seen.head.name).collect();
     if images.len() > 1 {
@@ -259,6 +264,13 @@ fn task(
             mistakes.push(too_many_labels(target, "more than 65,536"));
             None
         }
+        None if look.rows.data().format() == Format::Images
+            && target.is_whole
+            && target.numbers > 0
+            && labels.is_some() =>
+        {
+            seen(TaskKind::Classification, "each folder is a class")
+        }
         None if target.numbers as f64 / target.filled() as f64 >= NEARLY_ALL => {
             mistakes.extend(odd_cells(target, target.numbers, "numbers", CLASSES));
             Some(task_of_numbers(target, labels))
@@ -279,6 +291,23 @@ fn task(
                 None
             }
         },
+    }
+}
+
+/// A target that was inferred to be classes, and may be a quantity.
+fn doubtful_classes(target: &Seen) -> Option<String> {
+    let (name, low, high) = (&target.head.name, target.low, target.high);
+    match target.first_texts.first() {
+        _ if 2 * target.numbers <= target.filled() || target.holds_codes() => None,
+        Some(first) => Some(format!(
+            "the target {name} is numeric except for {} such as {:?} at {}, so this is classification; \
+             for regression, replace them or add them to data.missing",
+            counted(target.texts, "cell", "cells"), first.cell, first.place
+        )),
+        None => (high - low >= 20.0 && target.is_whole && (0.0..=1.0).contains(&low) && high <= CLASSES_MAX as f64).then(|| format!(
+            "the integers from {low} to {high} in the target {name} are taken as classes; for a count or \
+             a score, set data.task = \"regression\""
+        )),
     }
 }
 

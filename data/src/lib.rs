@@ -47,6 +47,8 @@ mod locate;
 mod look;
 mod marks;
 mod metric;
+#[cfg(test)]
+mod misread_tests;
 pub mod mistake;
 mod npy;
 mod numpy;
@@ -66,11 +68,13 @@ pub mod plan;
 pub mod problem;
 mod quotes;
 mod records;
+mod remarks;
 mod resize;
 pub mod rows;
 #[cfg(feature = "s3")]
 mod s3;
 pub mod scaling;
+mod schema_check;
 mod seen;
 mod series;
 mod shuffle;
@@ -79,6 +83,7 @@ pub mod spec;
 mod split;
 mod standard_input;
 mod stored_partition;
+mod suspect_rows;
 pub mod target_scaling;
 #[cfg(test)]
 mod testing;

@@ -5,6 +5,7 @@ use crate::error::DataError;
 use crate::format::Format;
 use crate::input::refused;
 use crate::path_columns::is_value;
+use crate::picture::is_picture;
 use glob::MatchOptions;
 use std::path::{Path, PathBuf};
 
@@ -41,6 +42,13 @@ fn data_files(folder: &Path, name: &str) -> Result<impl Iterator<Item = PathBuf>
 }
 
 fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
+    if folder.join("_delta_log").is_dir() {
+        return Err(DataError::Foreign {
+            path: name.to_owned(),
+            kind: "a Delta table (it has a _delta_log), whose files may hold deleted rows",
+            expected: "an export of it as plain Parquet",
+        });
+    }
     let mut files: Vec<PathBuf> = data_files(folder, name)?.collect();
     if files.is_empty() {
         values(folder, &mut files)?;
@@ -51,6 +59,30 @@ fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
         "a folder without data files",
         "CSV, Parquet, JSON lines, NumPy, IDX, PNG or JPEG files",
     )
+}
+
+/// Removes files such as `test.csv` from a folder's tables if there is a `train.csv`, and names them.
+pub(crate) fn take_held_out(files: &mut Vec<DataFile>) -> Vec<String> {
+    let name =
+        |file: &DataFile| file.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let has = |file: &DataFile, words: &[&str]| {
+        name(file)
+            .to_lowercase()
+            .split(|it: char| !it.is_alphabetic())
+            .any(|word| words.contains(&word))
+    };
+    let is_training = |file: &DataFile| has(file, &["train", "training"]);
+    // The readers of arrays pair their files themselves.
+    if !files.iter().any(|file| {
+        is_training(file) && has(file, &["csv", "tsv", "parquet", "json", "jsonl", "ndjson"])
+    }) {
+        return Vec::new();
+    }
+    let held_out = ["test", "testing", "val", "valid", "validation", "dev", "eval", "submission"];
+    files
+        .extract_if(.., |file| has(file, &held_out) && !is_training(file))
+        .map(|file| name(&file))
+        .collect()
 }
 
 /// The files in folders such as `year=2020`.
@@ -106,8 +138,9 @@ pub(crate) fn entries(folder: &Path, name: &str) -> Result<Vec<PathBuf>, DataErr
     Ok(entries)
 }
 
-/// Hidden by a dot, or written by a program beside its data, as `_SUCCESS` is.
+/// Hidden by a dot, or written by a program beside its data, as `_SUCCESS` is. Cameras write
+/// `_DSC0001.JPG`.
 fn is_hidden(path: &Path) -> bool {
     let name = path.file_name().map(|name| name.to_string_lossy());
-    name.is_none_or(|name| name.starts_with(['.', '_']))
+    name.is_none_or(|name| name.starts_with('.') || name.starts_with('_') && !is_picture(&name))
 }

@@ -13,6 +13,7 @@ use crate::pass::{AllRows, Part, Side, Tell};
 use crate::rows::{Cells, Chunk, Form};
 use crate::seen::{Seen, meaning};
 use crate::spec::{DataSpec, HeldBack};
+use crate::suspect_rows::SuspectRows;
 
 /// What the first pass has found.
 pub(crate) struct Look {
@@ -45,6 +46,7 @@ pub(crate) struct Notes {
     pub(crate) times: Vec<f64>,
     pub(crate) groups: Vec<u64>,
     pub(crate) sides: Vec<Option<Side>>,
+    pub(crate) suspects: SuspectRows,
     /// Rows without a target.
     pub(crate) lacking: Vec<u32>,
     /// The first row without a time.
@@ -122,6 +124,7 @@ fn go_through(
         }
         if side.is_none() && rows.data().format() == Format::Csv {
             marks::add(&mut marks, &chunk.columns);
+            notes.suspects.add(chunk, rows.data().delimiter().unwrap_or(','));
         }
         if let Some(side) = side.filter(|side| notes.files.last().is_none_or(|it| it.1 != *side)) {
             notes.files.push((first, side));

@@ -73,19 +73,9 @@ impl Marks {
         }
     }
 
-    /// Who writes 1.130 for 1130 does not write 1130, and decimals do not come in threes beside
-    /// whole numbers.
-    fn by_size(&self) -> Option<char> {
-        let mark = match self.open {
-            [true, false] => '.',
-            [false, true] => ',',
-            _ => return None,
-        };
-        match (self.small, self.large) {
-            (_, true) => Some(mark),
-            (true, false) => Some(other_mark(mark)),
-            (false, false) => None,
-        }
+    /// Whether it looks like `973` and `1.130`, with thousands grouped for this decimal mark.
+    fn is_grouped_for(&self, decimal: char) -> bool {
+        self.is_open() && self.open[usize::from(decimal == '.')] && self.small && !self.large
     }
 }
 
@@ -113,30 +103,56 @@ pub(crate) fn decimal(columns: &[Marks], delimiter: Option<char>) -> Option<char
         return None;
     }
     let has_points = open.iter().any(|column| column.open[0]);
-    agreed(&open, Marks::by_others)
-        .or_else(|| agreed(&open, Marks::by_size))
-        .or_else(|| agreed(&all, Marks::by_others))
-        .or(match delimiter {
-            // Where semicolons part the cells, commas hardly part thousands.
-            Some(';') if !has_points => Some(','),
-            Some(',') => Some('.'),
-            _ => None,
-        })
+    agreed(&open, Marks::by_others).or_else(|| agreed(&all, Marks::by_others)).or(match delimiter {
+        // Where semicolons part the cells, commas hardly part thousands.
+        Some(';') if !has_points => Some(','),
+        Some(',') => Some('.'),
+        _ => None,
+    })
 }
 
 /// Goes through `files` to notice their mark.
 pub(crate) fn notice(files: &Files) -> Result<Option<char>, DataError> {
     match files.format() {
         // It has one way to write a number.
-        Format::JsonLines => return Ok(Some('.')),
-        Format::Csv => {}
-        _ => return Ok(None),
+        Format::JsonLines => Ok(Some('.')),
+        Format::Csv => Ok(decimal(&scan(files)?, files.delimiter())),
+        _ => Ok(None),
     }
+}
+
+/// The mark of rows to predict, and a warning if their delimiter suggests another than training had.
+pub(crate) fn for_prediction(
+    files: &Files,
+    trained: char,
+) -> Result<(char, Option<String>), DataError> {
+    if files.format() != Format::Csv {
+        return Ok((notice(files)?.unwrap_or(trained), None));
+    }
+    let columns = scan(files)?;
+    let mark = decimal(&columns, files.delimiter()).unwrap_or(trained);
+    // The transform does not record whether the training file was written like this one.
+    let is_like_training =
+        columns.iter().any(|it| it.by_others().is_none() && it.is_grouped_for(trained));
+    if mark == trained || !is_like_training && decimal(&columns, None).is_some() {
+        return Ok((mark, None));
+    }
+    let mark = if is_like_training { trained } else { mark };
+    let warning = format!(
+        "{}: numbers such as 1{}234 are ambiguous, and are read with {mark:?} as the decimal mark; if \
+         that is wrong, write them without grouping and not with exactly three decimals",
+        files.name(),
+        other_mark(trained)
+    );
+    Ok((mark, Some(warning)))
+}
+
+fn scan(files: &Files) -> Result<Vec<Marks>, DataError> {
     let (mut rows, mut columns) = (files.open(false)?, Vec::new());
     while let Some(chunk) = rows.next()? {
         add(&mut columns, &chunk.columns);
     }
-    Ok(decimal(&columns, files.delimiter()))
+    Ok(columns)
 }
 
 #[cfg(test)]
@@ -161,9 +177,9 @@ mod tests {
     #[test]
     fn the_other_numbers_tell_what_a_mark_parts() {
         let cases: [Case; 11] = [
-            (&[&["973", "1.130", "8.761"]], ';', Some(',')),
-            (&[&["973", "1,130", "8,761"]], ';', Some('.')),
-            (&[&["9730", "1.130", "8.761"]], ';', Some('.')),
+            (&[&["973", "1.130", "8.761"]], ',', Some('.')),
+            (&[&["973", "1,130", "8,761"]], ';', Some(',')),
+            (&[&["9730", "1.130", "8.761"]], ';', None),
             (&[&["1.130", "1.5"]], ';', Some('.')),
             (&[&["1.130", "1.234.567"]], ';', Some(',')),
             (&[&["6,905", "1,167"]], ';', Some(',')),

@@ -26,7 +26,7 @@ pub(crate) struct Picture {
 
 /// Whether a name ends as those of images do that are read here.
 pub(crate) fn is_picture(name: &str) -> bool {
-    ends_in(name, &["png", "jpg", "jpeg"])
+    ends_in(name, &["png", "jpg", "jpeg", "jfif", "jpe"])
 }
 
 /// Whether a name ends as those of images do that are not read here.
@@ -120,10 +120,17 @@ fn jpeg(bytes: &[u8]) -> Result<Picture, String> {
     Ok(Picture { size, bytes: pixels })
 }
 
-/// Whether the end marker stands behind the last scan. Source: ITU-T T.81, table B.1.
-fn has_end(bytes: &[u8]) -> bool {
-    const SCAN: [u8; 2] = [0xff, 0xda];
-    const END: [u8; 2] = [0xff, 0xd9];
-    let scan = bytes.windows(2).rposition(|marker| marker == SCAN);
-    scan.is_some_and(|scan| bytes[scan..].windows(2).any(|marker| marker == END))
+/// Whether the segments lead to the end marker; a video may follow it. Source: ITU-T T.81, table B.1.
+fn has_end(mut bytes: &[u8]) -> bool {
+    loop {
+        bytes = match bytes {
+            [0xff, 0xd9, ..] => return true,
+            // A segment with a length, which may hold a whole thumbnail.
+            [0xff, 0xc0..=0xcf | 0xda..=0xfe, high, low, ..] => {
+                bytes.get(2 + usize::from(u16::from_be_bytes([*high, *low]))..).unwrap_or_default()
+            }
+            [_, rest @ ..] => rest,
+            [] => return false,
+        };
+    }
 }

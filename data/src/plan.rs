@@ -1,6 +1,7 @@
 //! What was understood of a data set, and what becomes of it. Made by two passes over the rows; the
 //! third one writes the partitions.
 
+use crate::cell::as_iso_day;
 use crate::cut::{Cut, Parts};
 use crate::error::DataError;
 use crate::fit::{Fitted, fit};
@@ -10,6 +11,7 @@ use crate::look::{Look, look};
 use crate::mistake::grouped;
 use crate::pass::Tell;
 use crate::problem::{Problem, Task};
+use crate::remarks::{alike, copies, gaps, repeated_times, short_years, unlearnt, unused_parts};
 use crate::rows::Form;
 use crate::spec::{DataSpec, HeldBack, TaskKind};
 use crate::split::Split;
@@ -93,6 +95,9 @@ impl DataSpec {
         }));
         remarks.extend(unused_parts(self, &look));
         remarks.extend(copies(&look));
+        remarks.extend(look.notes.suspects.warnings());
+        remarks.extend(gaps(self, &look));
+        remarks.extend(short_years(self, &look));
         remarks.extend(repeated_times(self, &look));
         let inputs = transform.inputs();
         if inputs.width().is_empty() {
@@ -226,79 +231,6 @@ impl DataPlan {
     }
 }
 
-/// Parts that lie beside the data, and that the study does not name.
-fn unused_parts(spec: &DataSpec, look: &Look) -> Option<String> {
-    let is_named = |path: &&String| {
-        let is_it = |part: &HeldBack| match part {
-            HeldBack::File(source) => source.path.trim_end_matches('/') == **path,
-            HeldBack::Share(_) => false,
-        };
-        is_it(&spec.validation) || is_it(&spec.test)
-    };
-    let others = look.rows.data().others.iter().filter(|path| !is_named(path));
-    let others: Vec<&str> = others.map(String::as_str).collect();
-    let names = others.join(", ");
-    (!others.is_empty())
-        .then(|| format!("not used: {names}; data.test and data.validation may name them"))
-}
-
-/// Steps of a series at one time: several series, most likely.
-fn repeated_times(spec: &DataSpec, look: &Look) -> Option<String> {
-    if !spec.is_series() || look.notes.times.is_empty() {
-        return None;
-    }
-    let time = |row: &u32| look.notes.times[*row as usize];
-    let same =
-        |rows: &Vec<u32>| rows.windows(2).filter(|two| time(&two[0]) == time(&two[1])).count();
-    let repeated: usize = look.notes.series().iter().map(same).sum();
-    let (name, of) = (&look.columns[look.roles.time?].head.name, grouped(look.notes.rows as u64));
-    (repeated > 0).then(|| {
-        format!(
-            "in {} of {of} rows column {name} is as in the row before; if the file holds several series, \
-             data.group names the column that tells them apart",
-            grouped(repeated as u64)
-        )
-    })
-}
-
-/// Labels that no training row has, so that no model can learn them.
-fn unlearnt(labels: &[String], classes: &[u32], split: &Split) -> Option<String> {
-    let mut is_learnt = vec![false; labels.len()];
-    for (class, part) in classes.iter().zip(&split.parts) {
-        if (*part as usize) < split.sizes.len() {
-            is_learnt[*class as usize] = true;
-        }
-    }
-    let others = labels.iter().zip(is_learnt).filter(|(_, is_learnt)| !is_learnt);
-    let others: Vec<String> = others.map(|(label, _)| format!("{label:?}")).collect();
-    (!others.is_empty()).then(|| {
-        let some = others[..others.len().min(5)].join(", ");
-        format!("no training row has the label {some}: a model can only be wrong about these rows")
-    })
-}
-
-/// Labels that only a capital letter tells apart.
-fn alike(labels: &[String]) -> Option<String> {
-    let mut lower: Vec<(String, &str)> =
-        labels.iter().map(|label| (label.to_lowercase(), &**label)).collect();
-    lower.sort_unstable();
-    let two = lower.windows(2).find(|two| two[0].0 == two[1].0)?;
-    Some(format!(
-        "{:?} and {:?} are two classes, as they are written differently",
-        two[0].1, two[1].1
-    ))
-}
-
-/// Files to compare models by that are the data itself.
-fn copies(look: &Look) -> impl Iterator<Item = String> {
-    let copy = |path: &str| {
-        format!(
-            "{path} holds the same rows as the data: no model is tried on rows that are new to it"
-        )
-    };
-    look.rows.copies().into_iter().map(copy)
-}
-
 /// A number that is no longer than others.
 fn shown(number: f64) -> String {
     let is_short = number == 0.0 || (1e-7..1e21).contains(&number.abs());
@@ -318,7 +250,9 @@ fn holds(seen: &crate::seen::Seen) -> String {
         _ if seen.holds_codes() => format!("codes, such as {:?}", seen.first_texts[0].cell),
         _ if 2 * seen.numbers > seen.filled() => range(),
         _ if 2 * seen.flags > seen.filled() => "true or false".to_owned(),
-        _ if 2 * seen.dates > seen.filled() => "dates".to_owned(),
+        _ if 2 * seen.dates > seen.filled() => {
+            format!("dates from {} to {}", as_iso_day(seen.low), as_iso_day(seen.high))
+        }
         _ => match seen.first_texts.first() {
             Some(first) => format!("words, such as {:?}", first.cell),
             None => "numbers, dates and others".to_owned(),

@@ -29,7 +29,8 @@ fn points_between_thousands_are_told_by_the_numbers_beside_them() {
         0 => (300 + row).to_string(),
         _ => format!("{}.{:03}", 1 + row % 9, row * 7 % 1000),
     };
-    let text = table("shop;sales;y", 90, |row| format!("{};{};{}", row % 4, amount(row), row % 2));
+    let text =
+        table("shop;sales;y", 90, |row| format!("{},5;{};{}", row % 4, amount(row), row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
     assert_eq!(plan.unwrap().columns()[1].holds, "whole numbers from 300 to 9623");
 }

@@ -157,6 +157,11 @@ impl Texts {
         &self.all[start..self.ends[row]]
     }
 
+    /// Whether any text has this character.
+    pub(crate) fn contains(&self, letter: char) -> bool {
+        self.all.contains(letter)
+    }
+
     /// All texts in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
         (0..self.len()).map(|row| self.get(row))

@@ -48,6 +48,20 @@ pub enum Scale {
 }
 
 impl Scale {
+    /// Whether a value is anywhere near the training data; true if that is not recorded.
+    pub(crate) fn is_plausible(&self, number: f64) -> bool {
+        match self {
+            Scale::None => true,
+            Scale::Quantiles { knots } => {
+                knots.first().zip(knots.last()).is_none_or(|(low, high)| {
+                    Scale::Range { low: *low, high: *high }.is_plausible(number)
+                })
+            }
+            Scale::Range { .. } => self.scale(number).abs() < 3.0,
+            _ => self.scale(number).abs() < 10.0,
+        }
+    }
+
     /// A number as a model is given it; always finite.
     pub fn scale(&self, number: f64) -> f32 {
         match self {

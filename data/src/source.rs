@@ -73,7 +73,12 @@ impl Source {
             true => Album::in_folder(&path, self.size)?,
             false => None,
         };
-        let Some(album) = album else { return self.read_as(locate::files(&path)?, target) };
+        let Some(album) = album else {
+            let mut files = locate::files(&path)?;
+            let others = if path.is_dir() { locate::take_held_out(&mut files) } else { Vec::new() };
+            let files = self.read_as(files, target)?;
+            return Ok(if others.is_empty() { files } else { files.beside(self.within(&others)) });
+        };
         let folder = DataFile::new(album.root.clone());
         let others = self.within(&album.others);
         Ok(Files::new(vec![folder], Reading::Images(album.into()), None)?.beside(others))

@@ -13,6 +13,7 @@ use crate::mistake::Mistakes;
 use crate::partition::{Partition, Target};
 use crate::problem::{Problem, Task};
 use crate::rows::{Cells, Chunk, ColumnHead, Form, Places};
+use crate::schema_check::SchemaCheck;
 use crate::source::Source;
 use crate::transform::{Becomes, Column, Transform, moment_as_text};
 use std::borrow::Cow;
@@ -24,6 +25,8 @@ pub struct Unlabelled {
     pub rows: Partition,
     /// The names of the columns that are kept, and their cells as in the file.
     pub kept: Vec<(String, Vec<String>)>,
+    /// Where the rows differ from the training data, and what was skipped.
+    pub warnings: Vec<String>,
     places: Vec<Places>,
     /// The row with which each example ends; empty if each row is an example.
     ends: Vec<u32>,
@@ -73,11 +76,22 @@ impl Source {
         let mut transform = Cow::Borrowed(transform);
         let mut rows = files.open(true)?;
         let heads = rows.heads().to_vec();
-        let decimal = if decimal.is_some() { decimal } else { marks::notice(&files)? };
-        if let Some(decimal) = decimal {
-            transform.to_mut().notation.decimal = decimal;
-        }
+        let (decimal, doubt) = match decimal {
+            Some(decimal) => (decimal, None),
+            None => marks::for_prediction(&files, transform.notation.decimal)?,
+        };
+        transform.to_mut().notation.decimal = decimal;
+        let skipped = files
+            .left_out()
+            .iter()
+            .filter(|_| matches!(files.format(), Format::Images | Format::Csv));
+        let mut warnings: Vec<_> = skipped
+            .chain(&*files.others)
+            .map(|what| format!("left out: {what}"))
+            .chain(doubt)
+            .collect();
         let mut encoder = encoder(&transform, &heads, &files)?;
+        let mut checks = encoder.schema_checks();
         let names: Vec<&str> = heads.iter().map(|head| head.name.as_str()).collect();
         let mut kept: Vec<(usize, Vec<String>)> = Vec::new();
         for column in keep {
@@ -96,6 +110,11 @@ impl Source {
         let past = past.and_then(|past| names.iter().position(|name| *name == past.name));
         while let Some(chunk) = rows.next()? {
             let Encoded { numbers, categories, pixels } = encoder.encode(&chunk);
+            checks.iter_mut().for_each(|check| check.add(&chunk, &transform));
+            files.delimiter().inspect(|delimiter| notes.suspects.add(&chunk, *delimiter));
+            if notes.rows == 0 && files.header() == Some(false) {
+                warnings.extend(pandas_header(&chunk));
+            }
             all.numbers.extend(numbers);
             all.categories.extend(categories);
             all.pixels.extend(pixels);
@@ -122,7 +141,11 @@ impl Source {
             }
             places.push(chunk.places);
         }
-        let mistakes = encoder.mistakes();
+        let mut mistakes = encoder.mistakes();
+        mistakes.extend(checks.iter().filter_map(SchemaCheck::mistake));
+        warnings.extend(
+            checks.iter().filter_map(SchemaCheck::warning).chain(notes.suspects.warnings()),
+        );
         if !mistakes.is_empty() {
             return Err(DataError::Mistakes(Mistakes(mistakes)));
         }
@@ -136,7 +159,7 @@ impl Source {
             false => ends.iter().map(|end| cells[*end as usize].clone()).collect(),
         };
         let kept = kept.into_iter().map(|(at, cells)| (heads[at].name.clone(), of_examples(cells)));
-        Ok(Unlabelled { kept: kept.collect(), rows, places, ends })
+        Ok(Unlabelled { kept: kept.collect(), rows, warnings, places, ends })
     }
 
     /// The files of rows that are treated as those that `transform` was learnt from.
@@ -152,9 +175,22 @@ impl Source {
         let files = Source { header, ..self.clone() }.find(known.as_ref())?;
         match problem.inputs.image {
             Some(image) => files.with_images_of(image.size),
+            // Each row of a table gets a prediction. A row without a time has no place in a series.
+            None if transform.time.is_none() && transform.steps == 1 => Ok(files.with_empty_rows()),
             None => Ok(files),
         }
     }
+}
+
+/// A first row of `0,1,2` or `,0,1,2`. It could be data, so it is only reported.
+fn pandas_header(chunk: &Chunk) -> Option<String> {
+    let cells: Vec<_> =
+        (0..chunk.columns.len()).map(|at| text_of(chunk, at, 0, Form::Text)).collect();
+    let names = cells.strip_prefix(&[String::new()]).unwrap_or(&cells);
+    (names.len() > 1 && names.iter().enumerate().all(|(at, name)| *name == at.to_string())).then(|| format!(
+        "{} looks like a pandas header, but is read as data because training had no header; write the \
+         file with to_csv(header=False, index=False)", chunk.places.name(0)
+    ))
 }
 
 fn is_used(column: &&Column) -> bool {

@@ -227,5 +227,8 @@ class _Wire:
 def output_of(arguments: list[str], code: Optional[Callable] = None) -> str:
     """What a command prints that changes nothing."""
     lines: list[str] = []
-    follow(arguments, lines.append, lambda _: None, code)
+    notes: list[str] = []
+    follow(arguments, lines.append, notes.append, code)
+    for note in notes if arguments[0] == "predict" else ():
+        print(note, file=sys.stderr)
     return "\n".join(lines)
