@@ -131,6 +131,14 @@ impl Job<'_> {
         self.config.get(setting).and_then(Value::as_text).unwrap_or_default()
     }
 
+    /// The program's working directory.
+    pub(crate) fn folder(&self) -> Result<PathBuf, Error> {
+        match &self.hosting.project {
+            Some(project) => project.folder(self.hosting.user),
+            None => Ok(self.text(crate::FOLDER).into()),
+        }
+    }
+
     pub(crate) fn resumes(&self) -> bool {
         self.config.get(RESUMES) == Some(&Value::Bool(true))
     }

@@ -8,7 +8,7 @@ use crate::environment::{self, Variables};
 use crate::fork_server::ForkServer;
 use crate::place::Place;
 use crate::saves::Saves;
-use crate::{Error, FOLDER, Job, interrupted};
+use crate::{Error, Job, interrupted};
 use output::Output;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::Signal;
@@ -72,10 +72,7 @@ impl Process {
         variables: Variables,
     ) -> Result<Self, Error> {
         let hosting = job.hosting;
-        let folder = match &hosting.project {
-            Some(project) => project.folder(hosting.user)?,
-            None => job.text(FOLDER).into(),
-        };
+        let folder = job.folder()?;
         let (output, [stdout, stderr]) = Output::new().map_err(interrupted)?;
         let mut command = Command::new(&arguments[0]);
         command.args(&arguments[1..]).current_dir(&folder).process_group(0);

@@ -4,6 +4,8 @@
 use super::TrialProcess;
 use crate::checkpoint::Checkpoint;
 use crate::process::POLL;
+use crate::project::Rules;
+use crate::project::sources::Sources;
 use crate::saves::Saves;
 use crate::{Error, Job};
 use rustix::process::Signal;
@@ -20,12 +22,26 @@ pub(super) struct History {
     pub(super) running: Duration,
     shortest_epoch: Option<Duration>,
     saves: Saves,
+    may_save: Option<bool>,
 }
 
 impl History {
     pub(super) fn new(saves: Saves) -> Self {
         Self { saves, ..Self::default() }
     }
+}
+
+/// Whether the command or its sources mention the checkpoint folder.
+fn may_save(job: &Job<'_>) -> bool {
+    let mentions = |text: &str| {
+        text.contains("WALLABY_FOLDER") || text.contains("wallaby") && text.contains("folder")
+    };
+    let (command, Ok(folder)) = (job.text("command"), job.folder()) else { return true };
+    job.resumes()
+        || mentions(command)
+        || Sources::find(&folder, &[command], &Rules::default()).paths().any(|path| {
+            std::fs::read_to_string(folder.join(path)).is_ok_and(|text| mentions(&text))
+        })
 }
 
 impl TrialProcess {
@@ -60,6 +76,10 @@ impl TrialProcess {
         let duration = std::mem::take(&mut self.history.running);
         if self.reports.has_next() || self.reports.lags() {
             return Ok(at_print.is_empty());
+        }
+        // Waiting lets it run ahead, which is wasted if the trial is then pruned.
+        if at_print.is_empty() && !*self.history.may_save.get_or_insert_with(|| may_save(job)) {
+            return Ok(true);
         }
         let is_first = self.history.shortest_epoch.is_none();
         let shortest = self.history.shortest_epoch.unwrap_or(duration).min(duration);
