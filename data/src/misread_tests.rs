@@ -68,7 +68,7 @@ fn an_empty_row_gets_a_prediction() {
         rows("region,x\n,\nnorth,1\n,\nsouth,2\n"),
         rows("region,x\nNA,NA\nnorth,1\nNA,NA\nsouth,2\n")
     );
-    assert_eq!(rows("region,x\nnorth,1\n,\n").rows(), 2);
+    says(&predict(&plan, "region,x\nnorth,1\n,\n").unwrap().warnings, "new.csv:3");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::cell::Cell;
 use crate::column_ref::{ColumnRef, listed};
 use crate::encoder::{Encoded, Encoder};
 use crate::error::DataError;
+use crate::examples::Examples;
 use crate::files::Files;
 use crate::format::Format;
 use crate::look::{Notes, group_of, not_a_time, read};
@@ -108,6 +109,7 @@ impl Source {
             |column: &&Column| is_used(column) && Some(&column.name) == problem.target.as_ref();
         let past = transform.columns.iter().find(is_past);
         let past = past.and_then(|past| names.iter().position(|name| *name == past.name));
+        let mut empty_rows = Examples::default();
         while let Some(chunk) = rows.next()? {
             let Encoded { numbers, categories, pixels } = encoder.encode(&chunk);
             checks.iter_mut().for_each(|check| check.add(&chunk, &transform));
@@ -122,6 +124,10 @@ impl Source {
                 read(&chunk.columns[column], row, &transform.notation, heads[column].form)
             };
             for row in 0..chunk.places.len() {
+                let is_empty = |cells: &Cells| matches!(cells, Cells::Texts(texts) if texts.get(row).is_empty());
+                if files.format() == Format::Csv && chunk.columns.iter().all(is_empty) {
+                    empty_rows.add(|| chunk.places.name(row));
+                }
                 if past.is_some_and(|past| cell(past, row).0 == Cell::Missing) {
                     notes.lacking.push((notes.rows + row) as u32);
                 }
@@ -141,6 +147,9 @@ impl Source {
             }
             places.push(chunk.places);
         }
+        warnings.extend(
+            empty_rows.any().map(|rows| format!("empty rows get a prediction too: {rows}")),
+        );
         let mut mistakes = encoder.mistakes();
         mistakes.extend(checks.iter().filter_map(SchemaCheck::mistake));
         warnings.extend(
