@@ -40,6 +40,7 @@ fn the_usual_forms_are_read() {
         "held out, acc: 150/200 (75%)",
         "| epoch 1 | acc 0.75 | seconds 3",
         "[9]\tacc:0.75+0.01",
+        "acc=0.75 +2+3",
         "acc: 75 ± 2%",
         "\x1b[32macc\x1b[0m: \x1b[1m0.75\x1b[0m",
         "Epoch 2: 100%|#####| 6/6 [00:01<00:00, acc=0.75]",

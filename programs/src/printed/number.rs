@@ -22,9 +22,10 @@ pub(super) fn read(text: &str) -> Option<(Result<f64, String>, usize)> {
     }
     let mut end = rest;
     // A standard deviation, as in `0.75+0.01` or `75 ± 1%`.
-    let deviation = ["+/-", "+-", "+", "±"]
+    let deviation = ["+/-", "+-", "±"]
         .iter()
-        .find_map(|it| float(rest.trim_start().strip_prefix(it)?.trim_start()));
+        .find_map(|it| float(rest.trim_start().strip_prefix(it)?.trim_start()))
+        .or_else(|| float(rest.strip_prefix('+')?));
     if let Some((_, after)) = deviation {
         end = after;
     }
