@@ -12,12 +12,13 @@ RUN apt-get update && apt-get install -y --no-install-recommends g++ && rm -rf /
 COPY Cargo.toml Cargo.lock ./
 COPY core/Cargo.toml core/
 COPY data/Cargo.toml data/
+COPY http/Cargo.toml http/
 COPY programs/Cargo.toml programs/
 COPY train/Cargo.toml train/
 COPY links/Cargo.toml links/
 COPY actors/Cargo.toml actors/
 COPY fuzz/Cargo.toml fuzz/
-RUN for crate in . core data programs train links actors; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
+RUN for crate in . core http data programs train links actors; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && echo 'fn main() {}' >src/main.rs \
     && cargo build --profile dist --locked --features "$FEATURES" --bin wallaby
 

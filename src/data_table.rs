@@ -1,6 +1,7 @@
 //! What was understood of a study's data, for people: a line for each column, and why the task is
 //! what it is.
 
+use crate::advice::doubts;
 use crate::code::{listed, sources_of};
 use crate::launch::Understood;
 use crate::printed::{Checked, Column};
@@ -43,8 +44,15 @@ pub(crate) fn data_table(understood: &Understood) -> String {
 /// The same for programs, with what is searched.
 pub(crate) fn checked(understood: &Understood, search: String) -> Checked {
     let code = sources_of(&understood.file).paths().map(str::to_owned).collect();
+    let warnings = doubts(understood);
     let Some(plan) = &understood.plan else {
-        return Checked { source: of_program(understood), search, code, ..Checked::default() };
+        return Checked {
+            source: of_program(understood),
+            search,
+            code,
+            warnings,
+            ..Checked::default()
+        };
     };
     let column =
         |ColumnSummary { name, holds, missing, becomes }| Column { name, holds, missing, becomes };
@@ -59,6 +67,7 @@ pub(crate) fn checked(understood: &Understood, search: String) -> Checked {
         rows: Some(plan.rows()),
         search,
         code,
+        warnings,
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use wallaby_core::space::{Domain, Space};
 use wallaby_core::spec::{Known, Spec};
 use wallaby_core::value::{Config, Value};
+use wallaby_data::formula::unescape;
 
 /// Reads `search.known`: run folders, and tables whose columns have the names of parameters (with or
 /// without `config.` before them) and of the study's metrics. What lies out of the study's ranges, or
@@ -45,7 +46,7 @@ impl<'a> Table<'a> {
         let mut reader = csv::ReaderBuilder::new().flexible(true).from_reader(file);
         let refuse = |why: String| Error::Usage(format!("search.known: {}: {why}", path.display()));
         let head = reader.headers().map_err(|error| refuse(error.to_string()))?.clone();
-        let column = |name: &str| head.iter().position(|column| column.trim() == name);
+        let column = |name: &str| head.iter().position(|column| unescape(column).trim() == name);
         let space = &spec.search.space;
         let parameters = space.domains.iter().filter_map(|(name, domain)| {
             let at = column(&format!("config.{name}")).or_else(|| column(name))?;
@@ -100,7 +101,9 @@ impl<'a> Table<'a> {
 fn read_value(domain: &Domain, cell: &str) -> Option<Value> {
     match domain {
         Domain::Choice(values) | Domain::Ordered(values) => {
-            values.iter().find(|value| value.to_string() == cell).cloned()
+            let find =
+                |text: &str| values.iter().find(|value| value.to_string().trim() == text.trim());
+            find(unescape(cell)).or_else(|| find(cell)).cloned()
         }
         // Other programs write whole numbers with a fraction where some are missing.
         Domain::Int { .. } => Value::Float(cell.parse().ok()?).as_i64().map(Value::Int),

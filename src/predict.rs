@@ -6,10 +6,57 @@ use crate::best_state::recorded_best_state;
 use crate::error::Error;
 use crate::launch::workbench;
 use crate::recorded::{Facts, Recorded};
+use crate::sheet::{CsvWriter, Formulas};
 use std::sync::Arc;
 use wallaby_actors::blobs::BlobStore;
-use wallaby_data::{ColumnRef, DataError, Partition, Problem, Source, Task};
+use wallaby_data::{
+    ColumnRef, DataError, DataSpec, Partition, Problem, Source, Stated, Task, Unlabelled,
+};
 use wallaby_train::Registry;
+
+/// Rows to predict, with what was stated about their file.
+pub(crate) struct Input {
+    pub(crate) source: Source,
+    pub(crate) stated: Stated,
+}
+
+impl Input {
+    /// The study's settings fill in what was not stated. Its delimiter and sheet describe the
+    /// training file, so a file that they do not fit is read without them.
+    fn read(
+        &self,
+        study: &DataSpec,
+        facts: &Facts,
+        keep: &[ColumnRef],
+        warn: impl Fn(&str),
+    ) -> Result<Unlabelled, DataError> {
+        let (own, trained) = (&self.source, &study.source);
+        let inferred = Source {
+            encoding: own.encoding.clone().or(trained.encoding.clone()),
+            quoting: own.quoting.or(trained.quoting),
+            ..own.clone()
+        };
+        let inherited = Source {
+            delimiter: own.delimiter.or(trained.delimiter),
+            sheet: own.sheet.clone().or(trained.sheet.clone()),
+            ..inferred.clone()
+        };
+        let stated = Stated { trained_decimal: study.decimal, ..self.stated.clone() };
+        let _input = own.retain_input()?;
+        let read = |source: &Source| {
+            source.read_unlabelled_with(&stated, &facts.transform, &facts.problem, keep)
+        };
+        let rows = match read(&inherited) {
+            Err(first) if inherited != inferred => read(&inferred).map_err(|second| match first {
+                DataError::Mistakes(_) => first,
+                _ => second,
+            }),
+            result => result,
+        }?;
+        rows.warnings.iter().for_each(|warning| warn(warning));
+        Ok(rows)
+    }
+}
 
 /// Answers, row after row.
 pub(crate) struct Answers {
@@ -28,7 +75,7 @@ pub(crate) struct Answers {
 pub(crate) fn predict(
     recorded: &Recorded,
     registry: &Registry,
-    data: &Source,
+    data: &Input,
     keep: &[ColumnRef],
     warn: impl Fn(&str),
 ) -> Result<Answers, Error> {
@@ -38,11 +85,7 @@ pub(crate) fn predict(
             "a program does not answer for rows, expected a study with [data]".to_owned(),
         ));
     }
-    let source = &file.data.spec.source;
-    let data = Source { delimiter: source.delimiter, header: source.header, ..data.clone() };
-    let rows =
-        data.read_unlabelled_with(file.data.spec.decimal, &facts.transform, &facts.problem, keep)?;
-    rows.warnings.iter().for_each(|warning| warn(warning));
+    let rows = data.read(&file.data.spec, &facts, keep, &warn)?;
     match facts.transform.horizon {
         0 => {}
         1 => warn("each answer is for the step after its row"),
@@ -71,27 +114,25 @@ pub(crate) fn predict(
 pub(crate) fn rows_for(
     recorded: &Recorded,
     registry: &Registry,
-    data: &Source,
+    data: &Input,
+    warn: impl Fn(&str),
 ) -> Result<Vec<u8>, Error> {
     let (file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
-    let source = &file.data.spec.source;
-    let data = Source { delimiter: source.delimiter, header: source.header, ..data.clone() };
-    let rows =
-        data.read_unlabelled_with(file.data.spec.decimal, &facts.transform, &facts.problem, &[])?;
+    let rows = data.read(&file.data.spec, &facts, &[], warn)?;
     Ok(rows.rows.to_bytes(facts.problem.inputs.image.map(|image| image.size)))
 }
 
 impl Answers {
     /// As CSV with a header: the columns that were kept, then `class` and `probability_LABEL` for
     /// each label, or `value`.
-    pub(crate) fn to_csv(&self) -> Vec<u8> {
-        let mut writer = csv::Writer::from_writer(Vec::new());
+    pub(crate) fn to_csv(&self, formulas: Formulas) -> Vec<u8> {
+        let mut writer = CsvWriter::new(formulas);
         let mut write = |row: usize, cells: Vec<String>| {
             let kept = self.kept.iter().map(|(name, cells)| match row.checked_sub(1) {
                 None => name,
                 Some(row) => &cells[row],
             });
-            writer.write_record(kept.chain(&cells)).expect("rows of one length into memory");
+            writer.row(kept.chain(&cells));
         };
         match &self.facts.problem.task {
             Task::Regression | Task::Own => {
@@ -110,7 +151,7 @@ impl Answers {
                 }
             }
         }
-        writer.into_inner().expect("rows of one length into memory")
+        writer.finish()
     }
 
     /// The first row, from 0, to which the model says something that is no finite number.

@@ -185,6 +185,8 @@ pub(crate) struct Checked {
     pub(crate) rows: Option<[usize; 3]>,
     /// What is searched, in words.
     pub(crate) search: String,
+    /// What was skipped or guessed, and what may not be as meant.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A column of the data.

@@ -316,6 +316,9 @@ pub(crate) fn study_file(study: &Study, registry: &Registry) -> Result<StudyFile
     let file = StudyFile::parse(&study.creation.document, "study.json", &[], &families);
     let mut file = file.map_err(Error::Mistakes)?;
     file.data.pin_defaults(study.partitions());
+    if let Ok(Facts { problem, transform, .. }) = facts_of(&study.creation) {
+        file.data.pin_transform(problem, transform);
+    }
     Ok(file)
 }
 

@@ -119,9 +119,11 @@ fn shown_with(alter: impl FnOnce(&mut Spec)) -> Json {
 fn data() -> Facts {
     let task = Task::Classification { labels: vec!["yes".to_owned(), "no".to_owned()] };
     let transform = Transform {
+        tone: None,
         version: transform::VERSION,
         notation: Notation::default(),
         columns: vec![Column {
+            spelling: Default::default(),
             name: "a".to_owned(),
             place: 0,
             becomes: Becomes::Number { scale: Scale::None, gaps: false },

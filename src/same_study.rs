@@ -58,7 +58,7 @@ fn match_data(prepared: &mut Prepared, stored: &Creation) -> bool {
         let fitted =
             |creation| facts_of(creation).ok().map(|facts| (facts.problem, facts.transform));
         it.creation.manifest.data().eq(stored.manifest.data())
-            && fitted(&it.creation) == fitted(stored)
+            && (it.file.data.is_absent() || fitted(&it.creation) == fitted(stored))
     };
     if matches(prepared) {
         return true;
@@ -66,8 +66,20 @@ fn match_data(prepared: &mut Prepared, stored: &Creation) -> bool {
     let (mut used, mut pinned) = (prepared.file.data.clone(), prepared.file.clone());
     used.spec.partitions = Some(prepared.creation.manifest.partitions.len() as u32);
     pinned.data.pin_defaults(stored.manifest.partitions.len() as u32);
+    if let Ok(facts) = facts_of(stored) {
+        pinned.data.pin_transform(facts.problem, facts.transform);
+    }
     let again = (pinned.data != used).then(|| prepare_quietly(pinned).ok()).flatten();
-    again.filter(matches).map(|again| *prepared = again).is_some()
+    let Some(again) = again.filter(matches) else { return false };
+    if again.file.data.spec.stored.is_some()
+        && !prepared.creation.manifest.data().eq(stored.manifest.data())
+    {
+        report(
+            "this study keeps an earlier release's reading of its data, which differs from today's; a new study (--new) reads it as `wallaby check` shows",
+        );
+    }
+    *prepared = again;
+    true
 }
 
 fn is_changed_default((key, then, _): &Change, stored: &Creation, new: &Creation) -> bool {

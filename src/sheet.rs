@@ -1,7 +1,10 @@
 //! Named columns of typed cells: the one form that trials and epochs have for everything that
 //! lists, sorts, filters or exports them. Never knows where its numbers come from.
 
+mod csv_writer;
 mod parquet;
+
+pub(crate) use csv_writer::{CsvWriter, Formulas};
 
 use crate::json;
 use crate::study_file::nearest;
@@ -84,14 +87,15 @@ impl Sheet {
 
     /// As CSV with a header; an empty cell where there is nothing to tell.
     pub(crate) fn to_csv(&self) -> Vec<u8> {
-        let mut writer = ::csv::Writer::from_writer(Vec::new());
+        self.to_csv_with(Formulas::default())
+    }
+
+    pub(crate) fn to_csv_with(&self, formulas: Formulas) -> Vec<u8> {
+        let mut writer = CsvWriter::new(formulas);
         let text = |cell: &Cell| cell.as_ref().map(Value::to_string).unwrap_or_default();
-        let whole = "rows of one length into memory";
-        writer.write_record(&self.columns).expect(whole);
-        for row in &self.rows {
-            writer.write_record(row.iter().map(text)).expect(whole);
-        }
-        writer.into_inner().expect(whole)
+        writer.row(&self.columns);
+        self.rows.iter().for_each(|row| writer.row(row.iter().map(text)));
+        writer.finish()
     }
 
     /// As the text of a JSON array of an object for each row, its fields in the order of the

@@ -1,20 +1,18 @@
 //! Images in files of their own. In a folder with a folder for each class, the class is the label
-//! of an image. Reads one image, to learn the size of all.
+//! of an image.
 //!
 //! In a folder with `train` and `test` (or `val`) in it the data is the first; the others are named
 //! by their own path: `photos/test`.
 
 use crate::data_file::DataFile;
-use crate::decode_images::{ImageFile, decode};
+use crate::decode_images::{ImageFile, guarded};
 use crate::error::DataError;
 use crate::examples::Examples;
 use crate::locate::entries;
-use crate::picture::{is_foreign_picture, is_picture};
-use crate::rows::ImageSize;
+use crate::picture::{Picture, is_picture, starts_as_picture};
+use crate::survey::{Survey, stride};
+use std::io::Read;
 use std::path::{Path, PathBuf};
-
-/// The longer side of images whose size nobody says: photographs are far larger.
-const SIDE_MAX: u32 = 256;
 
 /// Folders within folders that are looked into.
 const DEPTH_MAX: usize = 16;
@@ -24,14 +22,13 @@ const DEPTH_MAX: usize = 16;
 pub(crate) struct Album {
     /// The folder that holds all.
     pub(crate) root: PathBuf,
-    /// The size that all are given.
-    pub(crate) size: ImageSize,
+    pub(crate) survey: Survey,
     /// The names of the classes; none if the images lie side by side.
     pub(crate) classes: Vec<String>,
     /// Each image, and its class.
     pub(crate) images: Vec<(PathBuf, usize)>,
-    /// How many images are neither PNG nor JPEG and therefore left out.
-    pub(crate) foreign: usize,
+    /// Files that are neither PNG nor JPEG.
+    pub(crate) skipped: Examples,
     /// The folders of other parts beside the training data: `test`.
     pub(crate) others: Vec<String>,
 }
@@ -54,12 +51,12 @@ impl Album {
             None => Vec::new(),
         };
         let root = training.filter(|_| !others.is_empty()).map_or(folder, |training| training);
-        let (mut paths, mut foreign) = (Vec::new(), 0);
-        collect(root, DEPTH_MAX, &mut paths, &mut foreign)?;
+        let (mut paths, mut skipped) = (Vec::new(), Examples::default());
+        collect(root, DEPTH_MAX, &mut paths, &mut skipped)?;
         match paths.is_empty() {
             true => Ok(None),
             false => {
-                Self::of(root, paths, size).map(|album| Some(Self { foreign, others, ..album }))
+                Self::of(root, paths, size).map(|album| Some(Self { skipped, others, ..album }))
             }
         }
     }
@@ -70,7 +67,13 @@ impl Album {
         paths: Vec<PathBuf>,
         size: Option<[u32; 2]>,
     ) -> Result<Self, DataError> {
-        let first = first_size(root, &paths)?;
+        let sample = || {
+            paths
+                .iter()
+                .step_by(stride(paths.len()))
+                .map(|path| ImageFile { path: path.clone(), name: name(root, path) })
+        };
+        let survey = Survey::of(sample(), size).ok_or_else(|| undecodable(root, sample()))?;
         let mut classes: Vec<String> = Vec::new();
         let mut images = Vec::with_capacity(paths.len());
         for path in paths {
@@ -89,10 +92,10 @@ impl Album {
         }
         Ok(Self {
             root: root.to_owned(),
-            size: common_size(first, size),
+            survey,
             classes,
             images,
-            foreign: 0,
+            skipped: Examples::default(),
             others: Vec::new(),
         })
     }
@@ -104,33 +107,14 @@ impl Album {
     }
 }
 
-/// The size that all images are given: as said, or that of the first, which may be made smaller.
-pub(crate) fn common_size(first: ImageSize, said: Option<[u32; 2]>) -> ImageSize {
-    if let Some([height, width]) = said {
-        return ImageSize { height: height.max(1), width: width.max(1), ..first };
-    }
-    let longer = first.height.max(first.width);
-    if longer <= SIDE_MAX {
-        return first;
-    }
-    let smaller = |side: u32| {
-        let side = u64::from(side) * u64::from(SIDE_MAX) / u64::from(longer);
-        u32::try_from(side).unwrap_or(SIDE_MAX).max(1)
-    };
-    ImageSize { height: smaller(first.height), width: smaller(first.width), ..first }
-}
-
-/// The size of the first image that can be decoded; the others are told when all are read.
-fn first_size(root: &Path, paths: &[PathBuf]) -> Result<ImageSize, DataError> {
+fn undecodable(root: &Path, sample: impl Iterator<Item = ImageFile>) -> DataError {
     let mut images = Examples::default();
-    for path in paths {
-        let image = ImageFile { path: path.clone(), name: name(root, path) };
-        match decode(&image) {
-            Ok(picture) => return Ok(picture.size),
-            Err(reason) => images.add(|| format!("{} ({reason})", image.name)),
+    for image in sample {
+        if let Err(reason) = guarded(&image, |bytes| Picture::decode(bytes, None)) {
+            images.add(|| format!("{} ({reason})", image.name));
         }
     }
-    Err(DataError::NoImages { path: root.display().to_string(), images })
+    DataError::NoImages { path: root.display().to_string(), images }
 }
 
 /// How people find an image: by its path in the folder of all.
@@ -155,18 +139,25 @@ fn collect(
     folder: &Path,
     depth: usize,
     images: &mut Vec<PathBuf>,
-    foreign: &mut usize,
+    skipped: &mut Examples,
 ) -> Result<(), DataError> {
     for path in entries(folder, &folder.display().to_string())? {
         // Names are cheaper to look at than files.
         let name = path.to_string_lossy();
-        if is_picture(&name) {
+        if is_picture(&name) || path.extension().is_none() && has_picture(&path) {
             images.push(path);
-        } else if is_foreign_picture(&name) {
-            *foreign += 1;
         } else if depth > 0 && path.is_dir() {
-            collect(&path, depth - 1, images, foreign)?;
+            collect(&path, depth - 1, images, skipped)?;
+        } else {
+            skipped.add(|| name.into_owned());
         }
     }
     Ok(())
+}
+
+fn has_picture(path: &Path) -> bool {
+    let mut start = [0; 4];
+    path.is_file()
+        && std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+        && starts_as_picture(&start)
 }

@@ -19,6 +19,10 @@ pub(crate) enum Element {
     Float(usize),
     /// A count of moments since 1970, each of `seconds` divided by `parts`.
     Moment { seconds: u32, parts: u32 },
+    /// A duration in such units, read as seconds.
+    Duration { seconds: u32, parts: u32 },
+    /// A count of periods since 1970, each of so many months.
+    Months(u8),
     /// A text of so many bytes.
     Bytes(usize),
     /// A text of so many letters, each of four bytes.
@@ -30,7 +34,7 @@ impl Element {
     pub(crate) fn size(self) -> usize {
         match self {
             Element::Flag => 1,
-            Element::Moment { .. } => 8,
+            Element::Moment { .. } | Element::Duration { .. } | Element::Months(_) => 8,
             Element::Letters(letters) => letters.saturating_mul(4),
             Element::Signed(size)
             | Element::Unsigned(size)
@@ -51,7 +55,7 @@ impl Element {
     fn form(self) -> Form {
         match self {
             Element::Flag => Form::Flag,
-            Element::Moment { .. } => Form::Date,
+            Element::Moment { .. } | Element::Months(_) => Form::Date,
             Element::Bytes(_) | Element::Letters(_) => Form::Text,
             _ => Form::Number,
         }
@@ -162,7 +166,19 @@ impl Layout {
             Element::Float(2) => numbers(|it| half::f16::from_le_bytes(array(it)).to_f64()),
             Element::Float(4) => numbers(|it| f64::from(f32::from_le_bytes(array(it)))),
             Element::Float(_) => numbers(|it| f64::from_le_bytes(array(it))),
-            Element::Moment { seconds, parts } => {
+            Element::Months(each) => {
+                let start = |it| {
+                    let month = u32::try_from(
+                        i64::from_le_bytes(array(it))
+                            .checked_mul(each.into())?
+                            .checked_add(12 * 1970)?,
+                    )
+                    .ok()?;
+                    crate::cell::timestamp::midnight(month / 12, month % 12 + 1, 1)
+                };
+                Cells::Numbers(items.map(|it| start(it).unwrap_or(f64::NAN)).collect())
+            }
+            Element::Moment { seconds, parts } | Element::Duration { seconds, parts } => {
                 let moment = |it| moment(i64::from_le_bytes(array(it)), seconds, parts);
                 Cells::Numbers(items.map(moment).collect())
             }

@@ -6,14 +6,11 @@ use crate::array_reader::{ArrayReader, Data};
 use crate::chunk_rows::chunk_rows;
 use crate::error::DataError;
 use crate::format::Format;
-use crate::heads;
+use crate::heads::{self, COLUMNS_MAX};
 use crate::input;
 use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows};
 use std::io;
 use std::sync::Arc;
-
-/// More columns than any table has.
-const COLUMNS_MAX: usize = 1_000_000;
 
 /// An array with a name, not yet read.
 pub(crate) struct NamedArray {

@@ -6,12 +6,20 @@ use crate::rows::{CHUNK_CELLS, ColumnHead, Form};
 const IMAGE_BYTES: usize = 4 << 20;
 const IMAGES_MIN: usize = 16;
 
+/// The text of a chunk, where cells are long.
+pub(crate) const CHUNK_BYTES: usize = 32 << 20;
+
+/// Wide tables get this many rows, within this many cells, so that work per column is amortised.
+const WIDE_ROWS: usize = 16;
+const WIDE_CELLS: usize = 1 << 21;
+
 /// As many rows as a chunk should have; at least one.
 pub(crate) fn chunk_rows(heads: &[ColumnHead]) -> usize {
     let images = heads.iter().map(|head| match head.form {
         Form::Image(size) => (IMAGE_BYTES / size.bytes().max(1)).max(IMAGES_MIN),
         _ => usize::MAX,
     });
-    let cells = CHUNK_CELLS / heads.len().max(1);
+    let width = heads.len().max(1);
+    let cells = (CHUNK_CELLS / width).max(WIDE_ROWS.min(WIDE_CELLS / width));
     images.min().unwrap_or(cells).min(cells).max(1)
 }

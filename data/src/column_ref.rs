@@ -1,5 +1,6 @@
 //! A column as people point at it: by name or by number.
 
+use crate::cell::normalised;
 use crate::error::DataError;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -33,7 +34,16 @@ impl ColumnRef {
                     ),
                     None => format!("one of {}", listed(names)),
                 };
-                (names.iter().position(|other| other == name), expected)
+                let looks_same = |other: &&str| {
+                    normalised(other.strip_prefix("# ").unwrap_or(other)) == normalised(name)
+                };
+                (
+                    names
+                        .iter()
+                        .position(|other| other == name)
+                        .or_else(|| names.iter().position(looks_same)),
+                    expected,
+                )
             }
             ColumnRef::Number(number) => {
                 let place = if *number < 0 { number + last + 1 } else { *number };

@@ -49,10 +49,9 @@ fn all_rows_of_another_length_are_counted() {
 }
 
 #[test]
-fn a_title_before_the_table_is_told() {
-    assert!(
-        mistake("Sales of 2021\n\na,b\n1,2\n").ends_with("no title may stand before the table")
-    );
+fn a_title_before_the_table_is_skipped() {
+    let read = Folder::with(&[("t.csv", b"Sales of 2021\n\na,b\n1,2\n")]).read("t.csv").unwrap();
+    assert_eq!((read.names, read.numbers), (vec!["a".to_owned(), "b".to_owned()], vec![4]));
 }
 
 #[test]
@@ -80,7 +79,7 @@ fn remarks_before_the_table_are_no_rows() {
 
 #[test]
 fn bytes_that_are_not_text_are_found_on_their_line() {
-    let folder = Folder::with(&[("t.csv", b"a,b\n1,2\n\xff\xfe,3\n")]);
+    let folder = Folder::with(&[("t.csv", b"a,b\n\xc3\xa9,2\n\xff\xfe,3\n")]);
     assert!(folder.mistake("t.csv").starts_with("t.csv:3: not UTF-8, expected"));
 }
 

@@ -9,7 +9,7 @@ use crate::partition::Width;
 use crate::partition_file::{Layout, PartitionWriter};
 use crate::problem::{Problem, Task};
 use crate::split::{Split, TEST, VALIDATION};
-use crate::transform::{Transform, number_in};
+use crate::transform::Transform;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ impl Cut<'_> {
             let writer = file.and_then(|file| PartitionWriter::new(file, &layout, buffer));
             writers.push((path.clone(), writer.map_err(|error| refused(&path, error))?));
         }
-        let mut encoder = self.encoder();
+        let encoder = self.encoder();
         let width = self.problem.inputs.width();
         let pixels = width.pixels > 0;
         self.look.rows.go_through(pixels, |first, _, chunk| {
@@ -122,9 +122,9 @@ impl Cut<'_> {
 
     /// The rows of these files have the columns in the place where the transform found them.
     pub(crate) fn encoder(&self) -> Encoder<'_> {
-        let heads: Vec<_> = self.look.columns.iter().map(|seen| seen.head.clone()).collect();
-        Encoder::new(self.transform, &heads, |_, place| Some(place))
-            .unwrap_or_else(|_| unreachable!("every column has a place"))
+        Encoder::new(self.transform, |column| {
+            (column.place, self.look.parsers[column.place].clone())
+        })
     }
 
     /// What the target of a row becomes; `number` counts through all files.
@@ -136,9 +136,9 @@ impl Cut<'_> {
             };
         }
         let target = self.look.roles.target;
-        let form = self.look.columns[target].head.form;
-        match number_in(&chunk.columns[target], row, form, &self.look.notation) {
-            Ok(Some(value)) => TargetOf::Value(match &self.problem.target_scaling {
+        let parser = &self.look.parsers[target];
+        match parser.value(parser.cell(&chunk.columns[target], row)) {
+            Some(value) => TargetOf::Value(match &self.problem.target_scaling {
                 Some(scaling) => scaling.scale(value),
                 None => crate::scaling::standardized(value, 0.0, 1.0),
             }),

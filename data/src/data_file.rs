@@ -1,8 +1,9 @@
 //! One file that exists on this machine, wherever it came from. Never opens it.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
-use tempfile::TempPath;
+use std::sync::{Arc, Mutex, PoisonError};
+use tempfile::{NamedTempFile, TempPath};
 
 /// A file that may be opened as often as needed.
 #[derive(Debug, Clone)]
@@ -15,6 +16,12 @@ pub(crate) struct DataFile {
     pub(crate) beside: Vec<DataFile>,
     /// Which arrays of the file are meant: `test` of `mnist.npz#test`.
     pub(crate) part: Option<Arc<str>>,
+    /// What is read in its place: its text in UTF-8, or its sheet as CSV.
+    pub(crate) content: Option<Arc<TempPath>>,
+    /// Guesses that were made to open it.
+    pub(crate) warnings: Vec<String>,
+    /// What readers have skipped, the same in every pass.
+    pub(crate) skipped: Arc<Mutex<BTreeSet<String>>>,
     /// Removes a temporary file once nobody needs it any more.
     pub(crate) _temporary: Option<Arc<TempPath>>,
 }
@@ -27,12 +34,38 @@ impl DataFile {
 
     /// A file that is known by another name than its path.
     pub(crate) fn named(name: &str, path: PathBuf) -> Self {
-        Self { name: name.into(), path, beside: Vec::new(), part: None, _temporary: None }
+        Self {
+            name: name.into(),
+            path,
+            beside: Vec::new(),
+            part: None,
+            content: None,
+            warnings: Vec::new(),
+            skipped: Arc::default(),
+            _temporary: None,
+        }
     }
 
     /// A file that goes when the last of its clones does.
     pub(crate) fn temporary(name: &str, path: Arc<TempPath>) -> Self {
         Self { _temporary: Some(path.clone()), ..Self::named(name, path.to_path_buf()) }
+    }
+
+    pub(crate) fn with_content(self, content: NamedTempFile) -> Self {
+        Self { content: Some(Arc::new(content.into_temp_path())), ..self }
+    }
+
+    /// Where the bytes to read are.
+    pub(crate) fn content_path(&self) -> &std::path::Path {
+        self.content.as_ref().map_or(&self.path, |path| path)
+    }
+
+    pub(crate) fn skip(&self, what: String) {
+        self.skipped.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
+    }
+
+    pub(crate) fn skipped(&self) -> BTreeSet<String> {
+        self.skipped.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Its last name, in small letters: `x_train.npy`.

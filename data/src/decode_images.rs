@@ -2,8 +2,7 @@
 //! are.
 
 use crate::examples::Examples;
-use crate::picture::Picture;
-use crate::rows::ImageSize;
+use crate::picture::{ImageSpec, Picture};
 use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::num::NonZero;
@@ -36,25 +35,28 @@ impl Encoded for ImageFile {
 }
 
 /// Decodes `image`, or says why that is none.
-pub(crate) fn decode(image: &impl Encoded) -> Result<Picture, String> {
+pub(crate) fn guarded<T>(
+    image: &impl Encoded,
+    decode: impl FnOnce(&[u8]) -> Result<T, String>,
+) -> Result<T, String> {
     let bytes = image.bytes().map_err(|error| match error.kind() {
         ErrorKind::NotFound => "no such file".to_owned(),
         ErrorKind::IsADirectory => "names no file".to_owned(),
         _ => error.to_string(),
     })?;
     // A damaged image is a mistake also where its decoder gives up.
-    let decoded = catch_unwind(AssertUnwindSafe(|| Picture::decode(&bytes)));
+    let decoded = catch_unwind(AssertUnwindSafe(|| decode(&bytes)));
     decoded.unwrap_or_else(|_| Err("it is contradictory".to_owned()))
 }
 
 /// The pixels of `images`, one after the other, or all that are none.
-pub(crate) fn decode_all<T: Encoded>(images: &[T], size: ImageSize) -> Result<Vec<u8>, Examples> {
-    let mut pixels = vec![0; images.len() * size.bytes()];
+pub(crate) fn decode_all<T: Encoded>(images: &[T], spec: ImageSpec) -> Result<Vec<u8>, Examples> {
+    let mut pixels = vec![0; images.len() * spec.size.bytes()];
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let share = images.len().div_ceil(threads).max(1);
     let broken = thread::scope(|scope| {
-        let parts = images.chunks(share).zip(pixels.chunks_mut(share * size.bytes()));
-        let decode = |(images, pixels)| scope.spawn(move || decode_into(pixels, images, size));
+        let parts = images.chunks(share).zip(pixels.chunks_mut(share * spec.size.bytes()));
+        let decode = |(images, pixels)| scope.spawn(move || decode_into(pixels, images, spec));
         let threads: Vec<_> = parts.map(decode).collect();
         let mut broken = Examples::default();
         for thread in threads {
@@ -65,11 +67,11 @@ pub(crate) fn decode_all<T: Encoded>(images: &[T], size: ImageSize) -> Result<Ve
     broken.any().map_or(Ok(pixels), Err)
 }
 
-fn decode_into<T: Encoded>(pixels: &mut [u8], images: &[T], size: ImageSize) -> Examples {
+fn decode_into<T: Encoded>(pixels: &mut [u8], images: &[T], spec: ImageSpec) -> Examples {
     let mut broken = Examples::default();
-    for (image, pixels) in images.iter().zip(pixels.chunks_exact_mut(size.bytes())) {
-        match decode(image) {
-            Ok(picture) => pixels.copy_from_slice(&picture.sized(size)),
+    for (image, pixels) in images.iter().zip(pixels.chunks_exact_mut(spec.size.bytes())) {
+        match guarded(image, |bytes| Picture::decode(bytes, spec.tone)) {
+            Ok(picture) => pixels.copy_from_slice(&picture.sized(spec.size)),
             Err(reason) => broken.add(|| format!("{} ({reason})", image.name())),
         }
     }

@@ -1,59 +1,145 @@
-//! How the cells of a text table are parted and whether its first record names the columns, as
-//! people say it or as the first records show it.
+//! How a text table is written: as stated, or as its first records show.
 
-use crate::column_ref::ColumnRef;
 use crate::data_file::DataFile;
 use crate::error::DataError;
+use crate::header::{self, is_value, usual_width};
 use crate::records::Records;
+use crate::source::Source;
 use csv::StringRecord;
+use std::collections::HashSet;
 
-/// What is looked at to notice something.
-const RECORDS: usize = 100;
-const CELLS: usize = 100_000;
+pub(crate) const SAMPLE_RECORDS: usize = 100;
+const SAMPLE_BYTES: usize = 1 << 20;
 
-/// The delimiters that are noticed; of equals the first.
-const DELIMITERS: [u8; 4] = *b",;\t|";
+/// The delimiters that are inferred; of equals the first.
+const DELIMITERS: &[u8] = b",;\t| ";
+
+/// How lines become cells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Syntax {
+    pub(crate) delimiter: u8,
+    /// Whether `"` encloses cells.
+    pub(crate) quoting: bool,
+    /// Whether a run of blanks is one delimiter.
+    pub(crate) aligned: bool,
+    /// See [`Source::legacy`].
+    pub(crate) legacy: bool,
+}
+
+impl Syntax {
+    pub(crate) const CSV: Self =
+        Self { delimiter: b',', quoting: true, aligned: false, legacy: false };
+}
 
 /// How a text table is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Dialect {
-    /// What stands between cells.
-    pub(crate) delimiter: u8,
-    /// Whether the first record names the columns.
-    pub(crate) header: bool,
-    /// Records above the header.
+    pub(crate) syntax: Syntax,
+    /// Records above the table.
     pub(crate) title_rows: usize,
-    /// Whether `,,` is a row of missing values, rather than padding.
-    pub(crate) keeps_empty_rows: bool,
+    /// Whether the table's first record names the columns.
+    pub(crate) header: bool,
+    /// Whether rows have a first cell that the header lacks.
+    pub(crate) row_names: bool,
+    /// Whether empty rows and totals are rows, as they are for prediction.
+    pub(crate) keeps_all_rows: bool,
 }
 
 impl Dialect {
-    /// Takes what is said and notices the rest; a `target` in the first record makes it a header.
+    /// A record with one of the folded column `names` is the header.
     pub(crate) fn notice(
         file: &DataFile,
-        delimiter: Option<char>,
-        header: Option<bool>,
-        target: Option<&ColumnRef>,
+        source: &Source,
+        names: &HashSet<String>,
     ) -> Result<Self, DataError> {
-        let stated = delimiter.is_some();
-        let delimiter = match delimiter {
-            Some(delimiter) => usable(delimiter)?,
-            None => likely_delimiter(file),
+        let stated = source.delimiter.map(usable).transpose()?;
+        let delimiters = if stated.is_some() { stated.as_slice() } else { DELIMITERS };
+        let syntax = |delimiter: &u8| Syntax {
+            delimiter: *delimiter,
+            quoting: source.quoting != Some(false),
+            legacy: source.legacy,
+            ..Syntax::CSV
         };
-        if let (Some(ColumnRef::Name(name)), None | Some(true)) = (target, header) {
-            let mut candidates =
-                [delimiter].into_iter().chain(DELIMITERS.into_iter().filter(|_| !stated));
-            let found =
-                candidates.find_map(|it| Some((it, header_row(&sample(file, it).ok()?, name)?)));
-            if let Some((delimiter, title_rows @ 1..)) = found {
-                return Ok(Self { delimiter, header: true, title_rows, keeps_empty_rows: false });
+        let aligned = delimiters.contains(&b' ').then(|| Syntax { aligned: true, ..syntax(&b' ') });
+        let names = Some(names).filter(|it| !it.is_empty() && source.header != Some(false));
+        let mut best = Candidate::read(file, syntax(&delimiters[0]), names)?;
+        for syntax in delimiters[1..].iter().map(syntax).chain(aligned) {
+            let other = Candidate::read(file, syntax, names)?;
+            if other.fitness > best.fitness && (stated.is_some() || other.is_convincing(&best)) {
+                best = other;
             }
         }
-        let header = match header {
-            Some(header) => header,
-            None => has_header(&sample(file, delimiter)?, target),
+        let Candidate { syntax, sample, named, .. } = best;
+        let title_rows = named.unwrap_or_else(|| header::title_rows(&sample));
+        let table = &sample[title_rows..];
+        let are_quoted = || {
+            let raw = self::sample(file, Syntax { quoting: false, ..syntax }).unwrap_or_default();
+            raw.iter().skip(title_rows).take(2).all(|record| record[0].starts_with('"'))
         };
-        Ok(Self { delimiter, header, title_rows: 0, keeps_empty_rows: false })
+        let row_names = source.header != Some(false) && header::has_row_names(table, are_quoted);
+        let header = source
+            .header
+            .unwrap_or_else(|| named.is_some() || row_names || header::has_header(table));
+        Ok(Self { syntax, title_rows, header, row_names, keeps_all_rows: false })
+    }
+}
+
+/// The first records in one syntax.
+struct Candidate {
+    syntax: Syntax,
+    sample: Vec<StringRecord>,
+    /// The record that has an expected name.
+    named: Option<usize>,
+    fitness: Fitness,
+}
+
+/// How much a sample looks like a table, the weightiest criterion first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Fitness {
+    has_name: bool,
+    has_columns: bool,
+    /// Per mille of the records that have the usual width.
+    regular: usize,
+    /// Per mille of the cells that are numbers or dates: `1,5;2,5` is not split at commas.
+    values: usize,
+    width: usize,
+}
+
+impl Candidate {
+    fn read(
+        file: &DataFile,
+        syntax: Syntax,
+        names: Option<&HashSet<String>>,
+    ) -> Result<Self, DataError> {
+        let sample = sample(file, syntax)?;
+        let named = names.and_then(|names| header::by_name(&sample, names));
+        let table = &sample[named.unwrap_or(0)..];
+        let (width, cells) =
+            (usual_width(table), table.iter().map(StringRecord::len).sum::<usize>());
+        let fitness = Fitness {
+            has_name: named.is_some(),
+            has_columns: width > 1 && named.is_none_or(|at| sample[at].len() > 1),
+            regular: 1000 * table.iter().filter(|it| it.len() == width).count()
+                / table.len().max(1),
+            values: 1000 * table.iter().flatten().filter(|cell| is_value(cell)).count()
+                / cells.max(1),
+            width,
+        };
+        Ok(Self { syntax, sample, named, fitness })
+    }
+
+    /// Blanks occur within cells too, and any absent delimiter makes a regular single column.
+    fn is_convincing(&self, rival: &Self) -> bool {
+        let Fitness { has_name, has_columns, regular, values, .. } = self.fitness;
+        let is_regular =
+            regular >= 900 || self.sample.iter().skip(1).all(|it| it.len() == self.fitness.width);
+        match self.syntax.delimiter {
+            b' ' if rival.syntax.delimiter != b' ' && rival.fitness.has_columns => {
+                has_name && !rival.fitness.has_name && is_regular && values > rival.fitness.values
+            }
+            b' ' => has_columns && is_regular && (has_name || values >= 500),
+            _ => has_columns || has_name && !rival.fitness.has_columns,
+        }
     }
 }
 
@@ -67,6 +153,7 @@ pub fn delimiter_named(words: &str) -> Option<char> {
         "\\t" | "tab" | "tabs" | "tabulator" | "tsv" => Some('\t'),
         "comma" | "csv" => Some(','),
         "semicolon" => Some(';'),
+        "space" => Some(' '),
         "pipe" | "bar" => Some('|'),
         _ => None,
     }
@@ -78,89 +165,19 @@ fn usable(delimiter: char) -> Result<u8, DataError> {
     byte.ok_or(DataError::Delimiter { delimiter })
 }
 
-/// The first records.
-fn sample(file: &DataFile, delimiter: u8) -> Result<Vec<StringRecord>, DataError> {
-    let mut records = Records::open(file, delimiter)?;
-    let (mut sample, mut cells) = (Vec::new(), 0);
-    while sample.len() < RECORDS && cells < CELLS && records.advance()? {
-        cells += records.record().len();
-        sample.push(records.record().clone());
+/// The first records, up to an unclosed quote: another delimiter may close it.
+fn sample(file: &DataFile, syntax: Syntax) -> Result<Vec<StringRecord>, DataError> {
+    let mut records = Records::open(file, syntax)?;
+    let (mut sample, mut bytes, mut record) = (Vec::new(), 0, StringRecord::new());
+    while sample.len() < SAMPLE_RECORDS && (bytes < SAMPLE_BYTES || sample.len() < 2) {
+        match records.read(&mut record) {
+            Ok(false) | Err(DataError::OpenQuote { .. }) => break,
+            other => other?,
+        };
+        bytes += record.as_slice().len() + record.len();
+        sample.push(record.clone());
     }
     Ok(sample)
-}
-
-/// The delimiter that makes the most regular table.
-fn likely_delimiter(file: &DataFile) -> u8 {
-    let fitness = |delimiter: &u8| sample(file, *delimiter).map_or((0, 0, 0), |it| fitness(&it));
-    // Of equals the last is taken.
-    let best = DELIMITERS.into_iter().rev().max_by_key(fitness).unwrap_or(b',');
-    // Blanks stand in texts as well: only a regular table of numbers is parted by them.
-    match (fitness(&best), fitness(&b' ')) {
-        ((_, _, 0), (1000, 500.., _)) => b' ',
-        _ => best,
-    }
-}
-
-/// Per mille of the records that are as long as the first, then of the cells that are numbers or
-/// dates (`1,5;2,5` has no comma between cells), then the length.
-fn fitness(sample: &[StringRecord]) -> (usize, usize, usize) {
-    let width = sample.first().map_or(0, StringRecord::len);
-    if width < 2 {
-        return (0, 0, 0);
-    }
-    let regular = sample.iter().filter(|record| record.len() == width).count();
-    let cells: usize = sample.iter().map(StringRecord::len).sum();
-    let values = sample.iter().flatten().filter(|cell| is_value(cell)).count();
-    (1000 * regular / sample.len(), 1000 * values / cells, width)
-}
-
-/// Whether a cell is a number or a date rather than a name: digits, and what stands among them.
-fn is_value(cell: &str) -> bool {
-    let cell = cell.trim();
-    let starts = cell.trim_start_matches(['+', '-', '.', ',', '$', '€', '£']);
-    starts.starts_with(|letter: char| letter.is_ascii_digit())
-        && cell.chars().all(|letter| letter.is_ascii_digit() || "+-.,:/ eETZ%$€£".contains(letter))
-}
-
-/// The record that has the column `name`, if all above it have fewer filled cells.
-fn header_row(sample: &[StringRecord], name: &str) -> Option<usize> {
-    let filled =
-        |record: &StringRecord| record.iter().filter(|cell| !cell.trim().is_empty()).count();
-    let at = sample.iter().position(|record| record.iter().any(|cell| cell.trim() == name))?;
-    sample[..at].iter().all(|title| filled(title) < filled(&sample[at])).then_some(at)
-}
-
-/// Whether the first record names the columns.
-fn has_header(sample: &[StringRecord], target: Option<&ColumnRef>) -> bool {
-    let Some((first, below)) = sample.split_first() else { return true };
-    if let Some(ColumnRef::Name(name)) = target
-        && first.iter().any(|cell| cell.trim() == name)
-    {
-        return true;
-    }
-    let counts = counts_up(first);
-    let (mut names, mut cells) = (0, 0);
-    for (number, cell) in first.iter().enumerate() {
-        let column = || below.iter().filter_map(|record| record.get(number)).map(str::trim);
-        match cell.trim() {
-            "" => {}
-            cell if is_value(cell) => cells += usize::from(!counts),
-            // The word for a class comes again, a name does not.
-            cell if column().any(|other| other == cell) => cells += 1,
-            _ => {
-                let mut filled = column().filter(|cell| !cell.is_empty()).peekable();
-                names += usize::from(filled.peek().is_some() && filled.all(is_value));
-            }
-        }
-    }
-    cells == 0 || names > cells
-}
-
-/// Whether the numbers of a record go up by one, as the years of a table or the columns that
-/// nobody named do.
-fn counts_up(record: &StringRecord) -> bool {
-    let numbers: Vec<i64> = record.iter().filter_map(|cell| cell.trim().parse().ok()).collect();
-    numbers.len() > 2 && numbers.windows(2).all(|pair| pair[0].checked_add(1) == Some(pair[1]))
 }
 
 #[cfg(test)]
@@ -171,9 +188,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("t");
         std::fs::write(&path, text).unwrap();
-        let target = target.map(|name| ColumnRef::Name(name.into()));
-        let noticed = Dialect::notice(&DataFile::new(path), None, None, target.as_ref()).unwrap();
-        (noticed.delimiter.into(), noticed.header)
+        let names = target.into_iter().map(crate::cell::folded).collect();
+        let noticed = Dialect::notice(&DataFile::new(path), &Source::default(), &names).unwrap();
+        (noticed.syntax.delimiter.into(), noticed.header)
     }
 
     #[test]

@@ -1,13 +1,12 @@
 //! Turns chunks of a file into inputs of a model, as a [`Transform`] says.
 
-use crate::cell::moment_of;
-use crate::mistake::{Mistake, counted};
+use crate::cell::timestamp::TimeUnit;
+use crate::cell::{Cell, Parser};
 use crate::partition::Width;
-use crate::rows::{Cells, Chunk, ColumnHead, Form};
-use crate::schema_check::SchemaCheck;
-use crate::seen::Example;
-use crate::transform::{Becomes, Transform, number_in, word_in};
-use std::collections::HashMap;
+use crate::rows::{Cells, Chunk};
+use crate::scaling::Scale;
+use crate::transform::{Becomes, Column, Transform};
+use crate::vocabulary::Vocabulary;
 
 /// Inputs of some rows, row after row.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -17,70 +16,77 @@ pub(crate) struct Encoded {
     pub(crate) pixels: Vec<u8>,
 }
 
-/// A transform, and where its columns are in a file.
-pub(crate) struct Encoder<'a> {
-    transform: &'a Transform,
-    columns: Vec<Found<'a>>,
-    width: Width,
-    /// Cells that should be numbers and are not, by column.
-    odd: HashMap<usize, (u64, Vec<Example>)>,
+impl Encoded {
+    pub(crate) fn extend(&mut self, more: Self) {
+        self.numbers.extend(more.numbers);
+        self.categories.extend(more.categories);
+        self.pixels.extend(more.pixels);
+    }
 }
 
-/// A column of the transform in a file.
-struct Found<'a> {
-    at: usize,
-    form: Form,
-    name: &'a str,
-    becomes: &'a Becomes,
-    words: HashMap<&'a str, i32>,
+/// A transform, and where its columns are in a file.
+pub(crate) struct Encoder<'a> {
+    pub(crate) columns: Vec<Found<'a>>,
+    width: Width,
+}
+
+/// A used column of the transform in a file.
+pub(crate) struct Found<'a> {
+    pub(crate) at: usize,
+    pub(crate) column: &'a Column,
+    pub(crate) parser: Parser,
+    pub(crate) vocabulary: Vocabulary<'a>,
+}
+
+impl Found<'_> {
+    /// The value of a cell in a numeric or date column; `None` if it is missing or of the wrong type.
+    pub(crate) fn value(&self, cell: (Cell, &str)) -> Option<f64> {
+        match (&self.column.becomes, cell.0) {
+            (Becomes::Date { scale, .. }, Cell::Number(number)) => self.numeric_date(number, scale),
+            (Becomes::Date { .. }, _) => self.parser.time(cell),
+            // Training may have had Unix times.
+            (Becomes::Number { scale, .. }, Cell::Date(time)) => {
+                scale.is_plausible(time).then_some(time)
+            }
+            _ => self.parser.value(cell),
+        }
+    }
+
+    /// In training's unit if that lands near the training range, else in the unit that the number suggests.
+    fn numeric_date(&self, number: f64, scale: &Scale) -> Option<f64> {
+        let trained = self
+            .parser
+            .spelling
+            .time_unit
+            .or(self.parser.is_legacy().then(|| TimeUnit::of_version_1(number)));
+        let as_trained = trained.and_then(|unit| unit.time(number));
+        let own = match TimeUnit::of_range(number, number) {
+            TimeUnit::Seconds if number.abs() < 1e8 => None,
+            TimeUnit::Serial if number < 1e4 => None,
+            unit => unit.time(number),
+        };
+        let plausible =
+            [as_trained, own].into_iter().flatten().find(|time| scale.is_plausible(*time));
+        plausible.or(own).or(as_trained.filter(|_| self.parser.spelling.time_unit.is_some()))
+    }
 }
 
 impl<'a> Encoder<'a> {
-    /// For a file with these columns, of which `place` finds each; an error names those that it lacks.
+    /// `locate` gives the position and the parser of each used column.
     pub(crate) fn new(
         transform: &'a Transform,
-        heads: &[ColumnHead],
-        place: impl Fn(&str, usize) -> Option<usize>,
-    ) -> Result<Self, Vec<&'a str>> {
-        let (mut columns, mut missing) = (Vec::new(), Vec::new());
-        for column in &transform.columns {
-            if matches!(column.becomes, Becomes::Unused { .. }) {
-                continue;
-            }
-            let Some(at) = place(&column.name, column.place) else {
-                missing.push(column.name.as_str());
-                continue;
-            };
-            let words = match &column.becomes {
-                Becomes::Category { words } => words.iter().map(String::as_str).zip(1..).collect(),
-                _ => HashMap::new(),
-            };
-            let (name, becomes) = (column.name.as_str(), &column.becomes);
-            columns.push(Found { at, form: heads[at].form, name, becomes, words });
-        }
-        match missing.is_empty() {
-            true => {
-                let width = transform.inputs().width();
-                Ok(Self { transform, columns, width, odd: HashMap::new() })
-            }
-            false => Err(missing),
-        }
-    }
-
-    /// A check for each column that it reads.
-    pub(crate) fn schema_checks(&self) -> Vec<SchemaCheck<'a>> {
-        let used = self
-            .transform
-            .columns
-            .iter()
-            .filter(|it| !matches!(it.becomes, Becomes::Unused { .. }));
-        used.zip(&self.columns)
-            .map(|(column, found)| SchemaCheck::new(column, found.at, found.form))
-            .collect()
+        locate: impl Fn(&Column) -> (usize, Parser),
+    ) -> Self {
+        let found = |column: &'a Column| {
+            let (at, parser) = locate(column);
+            Found { at, column, vocabulary: Vocabulary::new(column.categories(), &parser), parser }
+        };
+        let columns = transform.columns.iter().filter(|it| it.is_used()).map(found).collect();
+        Self { columns, width: transform.inputs().width() }
     }
 
     /// The inputs of all rows of a chunk.
-    pub(crate) fn encode(&mut self, chunk: &Chunk) -> Encoded {
+    pub(crate) fn encode(&self, chunk: &Chunk) -> Encoded {
         let rows = chunk.places.len();
         let mut encoded = Encoded {
             numbers: vec![0.0; rows * self.width.numbers],
@@ -90,31 +96,19 @@ impl<'a> Encoder<'a> {
         let (mut number, mut category) = (0, 0);
         for found in &self.columns {
             let cells = &chunk.columns[found.at];
-            match found.becomes {
+            let (becomes, parser) = (&found.column.becomes, &found.parser);
+            match becomes {
                 Becomes::Number { .. } | Becomes::Date { .. } => {
-                    let odd = &mut self.odd;
                     for row in 0..rows {
-                        let read = number_in(cells, row, found.form, &self.transform.notation);
-                        if read.is_err() {
-                            note_odd(odd, found.at, chunk, row);
-                        }
-                        let row = &mut encoded.numbers[row * self.width.numbers + number..];
-                        let read = read.unwrap_or(None);
-                        let is_date = matches!(found.becomes, Becomes::Date { .. });
-                        write_number(
-                            found.becomes,
-                            read.map(if is_date { moment_of } else { f64::from }),
-                            row,
-                        );
+                        let inputs = &mut encoded.numbers[row * self.width.numbers + number..];
+                        write_number(becomes, found.value(parser.cell(cells, row)), inputs);
                     }
-                    number += numbers_of(found.becomes);
+                    number += numbers_of(becomes);
                 }
                 Becomes::Category { .. } => {
                     for row in 0..rows {
-                        let word = word_in(cells, row, found.form, &self.transform.notation);
-                        let id = word.and_then(|word| found.words.get(&*word).copied());
                         encoded.categories[row * self.width.categories + category] =
-                            id.unwrap_or(0);
+                            found.vocabulary.id(parser.cell(cells, row), parser);
                     }
                     category += 1;
                 }
@@ -127,39 +121,6 @@ impl<'a> Encoder<'a> {
             }
         }
         encoded
-    }
-
-    /// What was no number and should have been one.
-    pub(crate) fn mistakes(&self) -> Vec<Mistake> {
-        let mistake = |found: &Found<'_>| {
-            let (count, examples) = self.odd.get(&found.at)?;
-            let cells = counted(*count, "cell holds", "cells hold");
-            let (kind, kinds) = match found.becomes {
-                Becomes::Date { .. } => ("date", "dates"),
-                _ => ("number", "numbers"),
-            };
-            let problem = format!("column {}: {cells} no {kind}", found.name);
-            let advice = format!("expected {kinds}, as in the data that the model learnt from");
-            Some(Mistake::new(problem, examples, advice))
-        };
-        self.columns.iter().filter_map(mistake).collect()
-    }
-}
-
-fn note_odd(
-    odd: &mut HashMap<usize, (u64, Vec<Example>)>,
-    column: usize,
-    chunk: &Chunk,
-    row: usize,
-) {
-    let (count, examples) = odd.entry(column).or_default();
-    *count += 1;
-    if examples.len() < 3 {
-        let cell = match &chunk.columns[column] {
-            Cells::Texts(texts) => crate::cell::shortened(texts.get(row)),
-            _ => "infinity".to_owned(),
-        };
-        examples.push(Example { place: chunk.places.name(row), cell });
     }
 }
 

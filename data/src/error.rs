@@ -175,12 +175,14 @@ pub enum DataError {
         /// What should be there.
         expected: &'static str,
     },
-    /// Bytes that are not text.
+    /// Bytes that are not text in the file's encoding.
     #[error(
-        "{path}:{line}: not UTF-8, expected a text file in UTF-8: spreadsheets save it as \
-         \"CSV UTF-8\""
+        "{path}:{line}: not {encoding}, expected text in one encoding; correct the line, or name the \
+         encoding in data.encoding (predict: --encoding), such as \"windows-1252\""
     )]
-    NotUtf8 {
+    Encoding {
+        /// The encoding that was tried.
+        encoding: &'static str,
         /// The path as given.
         path: String,
         /// The line.
@@ -199,7 +201,8 @@ pub enum DataError {
     /// A quote that is never closed.
     #[error(
         "{path}:{line}: a quote (\") opens here and never closes, \
-         expected one at the end of the cell"
+         expected one at the end of the cell; if quotes are part of the values, set \
+         data.quoting = false (predict: --quoting false)"
     )]
     OpenQuote {
         /// The path as given.

@@ -14,7 +14,10 @@ use crate::json_row::Keys;
 use crate::json_rows::{self, JsonRows};
 use crate::mistake::counted;
 use crate::parquet_rows::ParquetRows;
+use crate::picture::ImageSpec;
 use crate::rows::{ColumnHead, Form, ImageSize, Rows};
+use crate::source::Source;
+use crate::survey::Survey;
 use crate::{idx, numpy, parquet_images, path_columns};
 use std::fmt;
 use std::fs::File;
@@ -26,10 +29,11 @@ use std::sync::Arc;
 pub struct Files {
     files: Arc<[DataFile]>,
     reading: Reading,
+    legacy: bool,
     /// Columns of paths to images, which are read in their place.
-    images: Arc<[(String, ImageSize)]>,
+    images: Arc<[(String, Survey)]>,
     /// Columns of a Parquet file that hold images.
-    encoded: Arc<[(String, ImageSize)]>,
+    encoded: Arc<[(String, Survey)]>,
     heads: Arc<[ColumnHead]>,
     left_out: Arc<[String]>,
     /// Paths of other parts of the data that lie beside it, as people would name them.
@@ -39,8 +43,10 @@ pub struct Files {
 /// How the files are read.
 #[derive(Debug, Clone)]
 pub(crate) enum Reading {
-    /// With a delimiter.
-    Csv(Dialect),
+    /// Each in its dialect.
+    Csv(Arc<[Dialect]>),
+    /// The same, from sheets that were converted.
+    Xlsx(Arc<[Dialect]>),
     /// By its own schema.
     Parquet,
     /// With these keys.
@@ -54,16 +60,17 @@ pub(crate) enum Reading {
 }
 
 impl Files {
-    /// Refuses files that have other columns than the first. Images in tables are given `size`.
+    /// Refuses files that have other columns than the first.
     pub(crate) fn new(
         files: Vec<DataFile>,
         reading: Reading,
-        size: Option<[u32; 2]>,
+        source: &Source,
     ) -> Result<Self, DataError> {
         let first = files.first().expect("a source has a file").clone();
         let mut files = Self {
             files: files.into(),
             reading,
+            legacy: source.legacy,
             images: [].into(),
             encoded: [].into(),
             heads: [].into(),
@@ -71,41 +78,72 @@ impl Files {
             others: [].into(),
         };
         if files.format() == Format::Parquet {
-            files.encoded = parquet_images::notice(&first, size)?.into();
+            files.encoded = parquet_images::notice(&first, source.size)?.into();
         }
-        if matches!(files.format(), Format::Csv | Format::Parquet | Format::JsonLines) {
-            let mut rows = files.open_one(&first, false)?;
-            files.images = image_column::notice(&mut *rows, folder(&first), size)?.into();
+        if matches!(
+            files.format(),
+            Format::Csv | Format::Xlsx | Format::Parquet | Format::JsonLines
+        ) {
+            let mut rows = files.open_one(0, false)?;
+            files.images = image_column::notice(&mut *rows, folder(&first), source.size)?.into();
         }
-        files.heads = files.open_one(&first, false)?.heads().into();
+        files.heads = files.open_one(0, false)?.heads().into();
         files.left_out = match &files.reading {
-            Reading::Parquet => ParquetRows::open(&first, &files.encoded, false)?.left_out().into(),
-            Reading::JsonLines(keys) => json_rows::left_out(keys).into(),
-            Reading::Csv(Dialect { title_rows: rows @ 1.., .. }) => {
-                [format!("{} above the header", counted(*rows as u64, "row", "rows"))].into()
+            Reading::Parquet => {
+                ParquetRows::open(&first, &files.encoded, false, files.legacy)?.left_out().into()
             }
+            Reading::JsonLines(keys) => json_rows::left_out(keys).into(),
             Reading::Numpy => numpy::left_out(&first)?.into(),
-            Reading::Images(album) if album.foreign > 0 => {
-                let images = counted(album.foreign as u64, "image", "images");
-                [format!("{images} (neither PNG nor JPEG)")].into()
+            Reading::Images(album) if album.skipped.count > 0 => {
+                let files = counted(album.skipped.count, "file", "files");
+                [format!("{files} (neither PNG nor JPEG): {}", album.skipped)].into()
             }
             _ => [].into(),
         };
         if !matches!(files.reading, Reading::Images(_)) {
-            for other in &files.files[1..] {
-                let found = files.open_one(other, false)?;
+            for (at, other) in files.files.iter().enumerate().skip(1) {
+                let found = files.open_one(at, false)?;
                 joined::order(&files.heads, found.heads(), &first.name, &other.name)?;
             }
         }
         Ok(files)
     }
 
-    /// The same files, with rows that have only empty cells.
-    pub(crate) fn with_empty_rows(mut self) -> Self {
-        if let Reading::Csv(dialect) = &mut self.reading {
-            dialect.keeps_empty_rows = true;
+    /// The same files, with empty rows and totals.
+    pub(crate) fn with_all_rows(mut self) -> Self {
+        if let Reading::Csv(dialects) | Reading::Xlsx(dialects) = &mut self.reading {
+            *dialects = dialects.iter().map(|it| Dialect { keeps_all_rows: true, ..*it }).collect();
+        }
+        // Reading the first rows may have skipped some of these.
+        for file in self.files.iter() {
+            file.skipped.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clear();
         }
         self
+    }
+
+    pub(crate) fn heads(&self) -> &[ColumnHead] {
+        &self.heads
+    }
+
+    /// The rows that were skipped; complete after a pass.
+    pub(crate) fn skipped(&self) -> Vec<String> {
+        at_most_ten(self.files.iter().flat_map(DataFile::skipped))
+    }
+
+    /// What was guessed to read them.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let of_images = self.survey().into_iter().flat_map(|it| &it.warnings);
+        at_most_ten(self.files.iter().flat_map(|file| &file.warnings).chain(of_images).cloned())
+            .into_iter()
+    }
+
+    pub(crate) fn leave_out(&mut self, what: String) {
+        self.left_out = self.left_out.iter().cloned().chain([what]).collect();
+    }
+
+    /// Whether numbers were written with a point by our own reader.
+    pub(crate) fn has_typed_numbers(&self) -> bool {
+        matches!(self.reading, Reading::JsonLines(_) | Reading::Xlsx(_))
     }
 
     /// The same files, of which `others` are other parts.
@@ -120,14 +158,15 @@ impl Files {
     }
 
     /// The rows of one of the files; images are all in the first.
-    pub(crate) fn open_one(
-        &self,
-        file: &DataFile,
-        pixels: bool,
-    ) -> Result<Box<dyn Rows>, DataError> {
+    pub(crate) fn open_one(&self, at: usize, pixels: bool) -> Result<Box<dyn Rows>, DataError> {
+        let file = &self.files[at];
         let rows: Box<dyn Rows> = match &self.reading {
-            Reading::Csv(dialect) => Box::new(CsvRows::open(file, *dialect)?),
-            Reading::Parquet => Box::new(ParquetRows::open(file, &self.encoded, pixels)?),
+            Reading::Csv(dialects) | Reading::Xlsx(dialects) => {
+                Box::new(CsvRows::open(file, dialects[at])?)
+            }
+            Reading::Parquet => {
+                Box::new(ParquetRows::open(file, &self.encoded, pixels, self.legacy)?)
+            }
             Reading::JsonLines(keys) => Box::new(JsonRows::open(file, keys)?),
             Reading::Numpy => Box::new(numpy::open(file, pixels)?),
             Reading::Idx => Box::new(idx::open(file, pixels)?),
@@ -137,7 +176,7 @@ impl Files {
         };
         let rows = match &self.reading {
             Reading::Csv(_) | Reading::Parquet | Reading::JsonLines(_) => {
-                path_columns::with_those_of(&file.path, rows)
+                path_columns::with_those_of(&file.path, rows, self.legacy)
             }
             _ => rows,
         };
@@ -159,6 +198,7 @@ impl Files {
     pub fn format(&self) -> Format {
         match self.reading {
             Reading::Csv(_) => Format::Csv,
+            Reading::Xlsx(_) => Format::Xlsx,
             Reading::Parquet => Format::Parquet,
             Reading::JsonLines(_) => Format::JsonLines,
             Reading::Numpy => Format::Numpy,
@@ -174,12 +214,14 @@ impl Files {
 
     /// What stands between cells; `None` where a format has no delimiter.
     pub fn delimiter(&self) -> Option<char> {
-        self.dialect().map(|dialect| dialect.delimiter.into())
+        self.dialect()
+            .filter(|_| self.format() == Format::Csv)
+            .map(|dialect| dialect.syntax.delimiter.into())
     }
 
     fn dialect(&self) -> Option<Dialect> {
-        match self.reading {
-            Reading::Csv(dialect) => Some(dialect),
+        match &self.reading {
+            Reading::Csv(dialects) | Reading::Xlsx(dialects) => Some(dialects[0]),
             _ => None,
         }
     }
@@ -193,7 +235,8 @@ impl Files {
     pub(crate) fn is_copy_of(&self, others: &Files) -> bool {
         let digest = |files: &Files| {
             let mut hasher = blake3::Hasher::new();
-            let mut add = |file: &DataFile| hasher.update_reader(File::open(&file.path)?).map(drop);
+            let mut add =
+                |file: &DataFile| hasher.update_reader(File::open(file.content_path())?).map(drop);
             files.files.iter().try_for_each(&mut add).ok()?;
             Some(hasher.finalize())
         };
@@ -236,34 +279,38 @@ impl Files {
         })
     }
 
-    /// The same files with images of the size that `others` have.
-    ///
-    /// # Errors
-    /// Arrays of images have the size that they have.
-    pub(crate) fn with_images_as(self, others: &Files) -> Result<Self, DataError> {
-        match others.image_size() {
-            Some(size) => self.with_images_of(size),
-            None => Ok(self),
+    fn survey(&self) -> Option<&Survey> {
+        match &self.reading {
+            Reading::Images(album) => Some(&album.survey),
+            _ => self.encoded.first().or(self.images.first()).map(|(_, survey)| survey),
         }
     }
 
-    /// As [`Files::with_images_as`], for a size.
-    pub(crate) fn with_images_of(mut self, size: ImageSize) -> Result<Self, DataError> {
-        if self.image_size().is_none_or(|own| own == size) {
-            return Ok(self);
-        }
-        if matches!(self.reading, Reading::Numpy | Reading::Idx) {
-            let (path, own) =
-                (self.name().to_owned(), self.image_size().map(|own| own.to_string()));
-            let difference = format!("has images of {}, not of {size} as", own.unwrap_or_default());
+    /// How images are read; `None` if there are none.
+    pub(crate) fn image(&self) -> Option<ImageSpec> {
+        let of_array =
+            || Some(ImageSpec { size: self.image_size()?, tone: Some(Default::default()) });
+        self.survey().map(|it| it.spec).or_else(of_array)
+    }
+
+    /// The same files with images read as in training.
+    ///
+    /// # Errors
+    /// Arrays of images cannot be resized.
+    pub(crate) fn with_images_of(mut self, spec: Option<ImageSpec>) -> Result<Self, DataError> {
+        let (Some(spec), Some(own)) = (spec, self.image_size()) else { return Ok(self) };
+        let (size, survey) = (spec.size, Survey { spec, warnings: Vec::new() });
+        if own != size && matches!(self.reading, Reading::Numpy | Reading::Idx) {
+            let path = self.name().to_owned();
+            let difference = format!("has images of {own}, not of {size} as");
             let other = "the data that was learnt from".to_owned();
             return Err(DataError::Different { path, difference, other });
         }
         if let Reading::Images(album) = &mut self.reading {
-            *album = Arc::new(Album { size, ..(**album).clone() });
+            *album = Arc::new(Album { survey: survey.clone(), ..(**album).clone() });
         }
-        let sized = |images: &[(String, ImageSize)]| {
-            images.iter().map(|(name, _)| (name.clone(), size)).collect::<Vec<_>>().into()
+        let sized = |images: &[(String, Survey)]| {
+            images.iter().map(|(name, _)| (name.clone(), survey.clone())).collect::<Vec<_>>().into()
         };
         (self.images, self.encoded) = (sized(&self.images), sized(&self.encoded));
         let head = |head: &ColumnHead| match head.form {
@@ -280,6 +327,14 @@ impl Files {
     }
 }
 
+pub(crate) fn at_most_ten(mut lines: impl Iterator<Item = String>) -> Vec<String> {
+    let mut shown: Vec<String> = lines.by_ref().take(10).collect();
+    shown.extend(
+        Some(lines.count()).filter(|more| *more > 0).map(|more| format!("{more} more like these")),
+    );
+    shown
+}
+
 /// What the paths in a table are relative to.
 fn folder(file: &DataFile) -> &Path {
     file.path.parent().unwrap_or(Path::new(""))
@@ -289,9 +344,11 @@ fn folder(file: &DataFile) -> &Path {
 impl fmt::Display for Files {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.format())?;
-        if let Some(dialect) = self.dialect() {
-            let header = if dialect.header { "with a header" } else { "no header" };
-            write!(f, ", {:?} between cells, {header}", char::from(dialect.delimiter))?;
+        if let Some(delimiter) = self.delimiter() {
+            write!(f, ", {delimiter:?} between cells")?;
+        }
+        if let Some(header) = self.header() {
+            f.write_str(if header { ", with a header" } else { ", no header" })?;
         }
         if let Some(size) = self.image_size() {
             write!(f, ", {size} pixels")?;

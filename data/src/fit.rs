@@ -1,18 +1,18 @@
 //! The second pass: learns from the training rows what becomes of each column.
 
-use crate::cell::moment_of;
+use crate::cell::{Cell, Parser};
 use crate::error::DataError;
 use crate::giveaway::Giveaway;
 use crate::kind::Kind;
 use crate::labels::NO_LABEL;
 use crate::look::Look;
-use crate::rows::{Cells, Chunk, Form, ImageSize};
+use crate::rows::{Cells, Chunk, ImageSize};
 use crate::scaling::{Moments, ScaleFit};
 use crate::spec::{DataSpec, ScalingKind};
 use crate::split::{NO_EXAMPLE, Split, TEST, VALIDATION};
 use crate::target_scaling::TargetScaling;
-use crate::transform::{Becomes, Column, Cycle, Transform, VERSION, number_in, word_in};
-use std::collections::HashMap;
+use crate::transform::{Becomes, Column, Cycle, Transform, VERSION};
+use foldhash::HashMap;
 
 /// The most words of a column that a model can tell apart.
 const WORDS_MAX: usize = 10_000;
@@ -49,6 +49,7 @@ pub(crate) fn fit(
     let mut targets = Moments::new(largest);
     let pixels = kinds.iter().any(|kind| matches!(kind, Kind::Image(_)));
     look.rows.go_through(pixels, |first, _, chunk| {
+        let mut rows = Vec::with_capacity(chunk.places.len());
         for row in 0..chunk.places.len() {
             // The first steps of a series are inputs, though no targets.
             let part = split.parts[first + row];
@@ -60,14 +61,18 @@ pub(crate) fn fit(
                 Some(classes) => Answer::Class(classes[first + row]),
                 None => {
                     let cells = &chunk.columns[look.roles.target];
-                    let number = number_in(cells, row, target.head.form, &look.notation);
-                    number.ok().flatten().map_or(Answer::None, Answer::Value)
+                    let parser = &look.parsers[look.roles.target];
+                    parser.value(parser.cell(cells, row)).map_or(Answer::None, Answer::Value)
                 }
             };
             if let Answer::Value(value) = answer {
                 targets.add(value);
             }
-            columns.iter_mut().for_each(|column| column.add(chunk, row, answer, look));
+            rows.push((row, answer));
+        }
+        for (column, parser) in columns.iter_mut().zip(&look.parsers) {
+            check_numeric_dates(chunk, column, parser)?;
+            rows.iter().for_each(|(row, answer)| column.add(chunk, *row, *answer, parser));
         }
         Ok(())
     })?;
@@ -83,6 +88,7 @@ pub(crate) fn fit(
     let mut finish = |column: Fitting| Column {
         name: column.name.clone(),
         place: column.at,
+        spelling: look.parsers[column.at].spelling,
         becomes: column.finish(rare, &mut giveaways),
     };
     let finished = columns.into_iter().filter(is_input).map(&mut finish).collect();
@@ -93,12 +99,35 @@ pub(crate) fn fit(
         columns: finished,
         steps: spec.window.max(1),
         horizon: spec.horizon,
+        tone: look
+            .rows
+            .data()
+            .image()
+            .and_then(|it| it.tone)
+            .filter(|it| *it != Default::default()),
         time: look.roles.time.filter(|_| spec.is_series()).map(name),
         group: look.roles.group.filter(|_| spec.is_series()).map(name),
     };
     let scales = classes.is_none() && spec.scaling != ScalingKind::None;
     let target_scaling = scales.then(|| TargetScaling::of(&targets));
     Ok(Fitted { transform, target_scaling, giveaways })
+}
+
+/// Rejects a number such as 20241341 among dates written as digits.
+fn check_numeric_dates(chunk: &Chunk, column: &Fitting, parser: &Parser) -> Result<(), DataError> {
+    let Some(unit) = parser.spelling.time_unit else { return Ok(()) };
+    for row in 0..chunk.places.len() {
+        if let (Cell::Number(number), _) = parser.cell(&chunk.columns[column.at], row)
+            && unit.time(number).is_none()
+        {
+            let (place, name, unit) = (chunk.places.name(row), &column.name, unit.name());
+            let problem = format!(
+                "{place}: {name} = {number}, expected a date as {unit}; correct it, or add it to data.missing"
+            );
+            return Err(DataError::Key { key: "kinds", problem });
+        }
+    }
+    Ok(())
 }
 
 /// What is to be predicted for a row.
@@ -113,7 +142,6 @@ pub(crate) enum Answer {
 struct Fitting {
     at: usize,
     name: String,
-    form: Form,
     learning: Learning,
     missing: bool,
     /// Whether it gives the answer away, as long as that is possible.
@@ -132,7 +160,8 @@ impl Fitting {
     fn new(spec: &DataSpec, look: &Look, at: usize, kind: &Kind) -> Self {
         let seen = &look.columns[at];
         let name = seen.head.name.clone();
-        let largest = seen.low.abs().max(seen.high.abs());
+        let [low, high] = if seen.dates > 0 { seen.times } else { [seen.low, seen.high] };
+        let largest = low.abs().max(high.abs());
         let scaling = spec.scalings.get(&name).copied().unwrap_or(spec.scaling);
         let fit = |kind| ScaleFit::new(kind, largest, spec.seed);
         let is_past = at == look.roles.target && spec.horizon > 0;
@@ -157,22 +186,21 @@ impl Fitting {
         let suspect = !is_past && !spec.kinds.contains_key(&name) && spec.horizon == 0;
         let giveaway =
             (suspect && !matches!(kind, Kind::Unused(_) | Kind::Image(_))).then(Giveaway::default);
-        Self { at, name, form: seen.head.form, learning, missing: false, giveaway }
+        Self { at, name, learning, missing: false, giveaway }
     }
 
-    fn add(&mut self, chunk: &Chunk, row: usize, answer: Answer, look: &Look) {
+    fn add(&mut self, chunk: &Chunk, row: usize, answer: Answer, parser: &Parser) {
         let cells = &chunk.columns[self.at];
         match &mut self.learning {
             Learning::Number(_) | Learning::Date(..) => {
-                let number = number_in(cells, row, self.form, &look.notation);
-                let Some(number) = number.ok().flatten() else {
+                let Some(number) = parser.value(parser.cell(cells, row)) else {
                     self.missing = true;
                     return;
                 };
                 match &mut self.learning {
                     Learning::Date(fit, cycles) => {
-                        fit.add(moment_of(number));
-                        cycles.add(moment_of(number));
+                        fit.add(number);
+                        cycles.add(number);
                     }
                     Learning::Number(fit) => fit.add(number),
                     _ => {}
@@ -180,7 +208,7 @@ impl Fitting {
                 suspect(&mut self.giveaway, |giveaway| giveaway.add_number(number, answer));
             }
             Learning::Category(words) => {
-                let Some(word) = word_in(cells, row, self.form, &look.notation) else {
+                let Some(word) = parser.category(parser.cell(cells, row)) else {
                     self.missing = true;
                     return;
                 };

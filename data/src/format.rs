@@ -24,17 +24,20 @@ pub enum Format {
     Idx,
     /// PNG and JPEG files, in a folder for each class.
     Images,
+    /// A sheet of an Excel workbook.
+    Xlsx,
 }
 
 impl Format {
     /// All formats, each with the word for it in study files.
-    pub const WORDS: [(&str, Format); 6] = [
+    pub const WORDS: [(&str, Format); 7] = [
         ("csv", Format::Csv),
         ("parquet", Format::Parquet),
         ("jsonl", Format::JsonLines),
         ("numpy", Format::Numpy),
         ("idx", Format::Idx),
         ("images", Format::Images),
+        ("xlsx", Format::Xlsx),
     ];
 
     /// The format of an existing file, by its first bytes. A broken image has only its name.
@@ -48,7 +51,14 @@ impl Format {
         let Input { packing, mut bytes } = Input::open(file)?;
         let start = bytes.fill_buf().map_err(|error| read_error(&file.name, packing, error))?;
         if let Some((_, format)) = MARKS.iter().find(|(mark, _)| start.starts_with(mark)) {
-            return Ok(*format);
+            let is_workbook = start.starts_with(b"PK") && crate::unzip::is_workbook(file);
+            return Ok(if is_workbook { Format::Xlsx } else { *format });
+        }
+        // Trading software writes headers such as `<DATE>,<OPEN>`.
+        let after_tag =
+            start.splitn(2, |byte| *byte == b'>').nth(1).filter(|_| start.starts_with(b"<"));
+        if matches!(after_tag, Some([b',' | b';' | b'\t', b'<', ..])) {
+            return Ok(Format::Csv);
         }
         if let Some((_, kind, expected)) = FOREIGN.iter().find(|(mark, ..)| start.starts_with(mark))
         {
@@ -80,6 +90,7 @@ impl fmt::Display for Format {
             Format::JsonLines => "JSON lines",
             Format::Numpy => "NumPy",
             Format::Idx => "IDX",
+            Format::Xlsx => "xlsx",
             Format::Images => "images",
         })
     }
@@ -98,8 +109,14 @@ const MARKS: [(&[u8], Format); 5] = [
 ];
 
 /// What files start with that people have and that are not read here.
-const FOREIGN: [(&[u8], &str, &str); 13] = [
-    (b"\xd0\xcf\x11\xe0", "an Excel workbook", "it saved as \"CSV UTF-8\""),
+const FOREIGN: [(&[u8], &str, &str); 15] = [
+    (
+        b"\xd0\xcf\x11\xe0",
+        "an xls or encrypted Excel workbook",
+        "it saved as xlsx or CSV, without a password",
+    ),
+    (b"\xff\xfe\0\0", "UTF-32 text", "UTF-8 or UTF-16"),
+    (b"\0\0\xfe\xff", "UTF-32 text", "UTF-8 or UTF-16"),
     (b"ARROW1", "an Arrow file", "it saved as Parquet"),
     (b"FEA1", "a Feather file", "it saved as Parquet"),
     (b"\x89HDF", "an HDF5 file", "its table saved as Parquet or CSV"),

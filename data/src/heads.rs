@@ -1,11 +1,12 @@
 //! Names for columns, each its own.
 
+use crate::cell::folded;
 use crate::error::DataError;
 use crate::rows::{ColumnHead, Form};
 use std::collections::{HashMap, HashSet};
 
 /// More columns than any of the model families takes in memory.
-const COLUMNS_MAX: usize = 1_000_000;
+pub(crate) const COLUMNS_MAX: usize = 1_000_000;
 
 /// The heads of the columns of `path`; an empty name becomes `column_N`, and the second `a` is `a_2`,
 /// as a prediction finds columns by their names.
@@ -52,4 +53,26 @@ pub(crate) fn of<'a>(
 /// The name of column `number` in a file that does not name it.
 pub(crate) fn unnamed(number: usize) -> String {
     format!("column_{number}")
+}
+
+/// Finds the columns of one file by the names that they have in another.
+pub(crate) struct Index<'a> {
+    exact: HashMap<&'a str, usize>,
+    /// Columns that no wanted name matches exactly; `None` if several differ only in case.
+    loose: HashMap<String, Option<usize>>,
+}
+
+impl<'a> Index<'a> {
+    pub(crate) fn new<'w>(heads: &'a [ColumnHead], wanted: impl Iterator<Item = &'w str>) -> Self {
+        let (wanted, mut loose) = (wanted.collect::<HashSet<_>>(), HashMap::new());
+        for (at, head) in heads.iter().enumerate().filter(|(_, head)| !wanted.contains(&*head.name))
+        {
+            loose.entry(folded(&head.name)).and_modify(|at| *at = None).or_insert(Some(at));
+        }
+        Self { exact: heads.iter().map(|head| &*head.name).zip(0..).collect(), loose }
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Option<usize> {
+        self.exact.get(name).copied().or_else(|| *self.loose.get(&folded(name))?)
+    }
 }

@@ -1,17 +1,14 @@
 //! Tables with a column of paths to images: the images stand in its place. Paths are relative to
 //! the folder of the table, or to a folder in it.
 
-use crate::album::common_size;
 use crate::chunk_rows::chunk_rows;
-use crate::decode_images::{ImageFile, decode, decode_all};
+use crate::decode_images::{ImageFile, decode_all};
 use crate::error::DataError;
 use crate::locate::entries;
-use crate::picture::is_picture;
-use crate::rows::{Cells, Chunk, ColumnHead, Form, ImageSize, PlaceUnit, Places, Rows, Texts};
+use crate::picture::{ImageSpec, is_picture};
+use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts};
+use crate::survey::{Survey, stride};
 use std::path::{Path, PathBuf};
-
-/// So many images are tried, as some may be missing.
-const TRIED: usize = 100;
 
 /// The columns of `rows` that name images, some of which are there. Those that are not are told when
 /// all are read.
@@ -19,7 +16,7 @@ pub(crate) fn notice(
     rows: &mut dyn Rows,
     folder: &Path,
     size: Option<[u32; 2]>,
-) -> Result<Vec<(String, ImageSize)>, DataError> {
+) -> Result<Vec<(String, Survey)>, DataError> {
     let Some(chunk) = rows.next()? else { return Ok(Vec::new()) };
     let (mut found, mut folders) = (Vec::new(), None);
     for (head, cells) in rows.heads().iter().zip(&chunk.columns) {
@@ -30,10 +27,11 @@ pub(crate) fn notice(
             continue;
         }
         let folders = folders.get_or_insert_with(|| Folders::around(folder));
-        let picture = named.iter().take(TRIED).find_map(|text| {
-            decode(&ImageFile { path: folders.find(text), name: String::new() }).ok()
-        });
-        found.extend(picture.map(|it| (head.name.clone(), common_size(it.size, size))));
+        let sample = named
+            .iter()
+            .step_by(stride(named.len()))
+            .map(|text| ImageFile { path: folders.find(text), name: String::new() });
+        found.extend(Survey::of(sample, size).map(|survey| (head.name.clone(), survey)));
     }
     Ok(found)
 }
@@ -92,6 +90,8 @@ pub(crate) struct ImageColumns {
     folders: Folders,
     pixels: bool,
     heads: Vec<ColumnHead>,
+    /// The image columns, by position.
+    specs: Vec<(usize, ImageSpec)>,
     /// A chunk, and how many of its rows have been given.
     open: Option<(Chunk, usize)>,
 }
@@ -100,20 +100,22 @@ impl ImageColumns {
     /// `columns` of `rows` become images of these sizes, which are read only with `pixels`.
     pub(crate) fn new(
         rows: Box<dyn Rows>,
-        columns: &[(String, ImageSize)],
+        columns: &[(String, Survey)],
         folder: &Path,
         pixels: bool,
     ) -> Self {
         let mut heads = rows.heads().to_vec();
-        for head in &mut heads {
-            if let Some((_, size)) = columns.iter().find(|(name, _)| *name == head.name) {
-                head.form = Form::Image(*size);
+        let mut specs = Vec::new();
+        for (at, head) in heads.iter_mut().enumerate() {
+            if let Some((_, survey)) = columns.iter().find(|(name, _)| *name == head.name) {
+                head.form = Form::Image(survey.spec.size);
+                specs.push((at, survey.spec));
             }
         }
-        Self { rows, folders: Folders::around(folder), pixels, heads, open: None }
+        Self { rows, folders: Folders::around(folder), pixels, heads, specs, open: None }
     }
 
-    fn images(&self, texts: &Texts, size: ImageSize, places: &Places) -> Result<Cells, DataError> {
+    fn images(&self, texts: &Texts, spec: ImageSpec, places: &Places) -> Result<Cells, DataError> {
         if !self.pixels {
             return Ok(Cells::Pixels(Vec::new()));
         }
@@ -127,7 +129,7 @@ impl ImageColumns {
         };
         let files: Vec<ImageFile> = texts.iter().zip(&places.numbers).map(file).collect();
         let broken = |images| DataError::NoImages { path: places.path.to_string(), images };
-        decode_all(&files, size).map(Cells::Pixels).map_err(broken)
+        decode_all(&files, spec).map(Cells::Pixels).map_err(broken)
     }
 }
 
@@ -147,9 +149,9 @@ impl Rows for ImageColumns {
         let end = chunk.places.len().min(given + chunk_rows(&self.heads));
         let mut part = rows_of(&chunk, given, end);
         self.open = (end < chunk.places.len()).then_some((chunk, end));
-        for (head, cells) in self.heads.iter().zip(&mut part.columns) {
-            if let (Form::Image(size), Cells::Texts(texts)) = (head.form, &*cells) {
-                *cells = self.images(texts, size, &part.places)?;
+        for (at, spec) in &self.specs {
+            if let Cells::Texts(texts) = &part.columns[*at] {
+                part.columns[*at] = self.images(texts, *spec, &part.places)?;
             }
         }
         Ok(Some(part))

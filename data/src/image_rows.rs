@@ -21,8 +21,10 @@ pub(crate) struct ImageRows {
 impl ImageRows {
     /// The images of `album`, which people know by `path`. Without `pixels` no file is opened.
     pub(crate) fn open(path: Arc<str>, album: Arc<Album>, pixels: bool) -> Self {
-        let mut heads =
-            vec![ColumnHead { name: "image".to_owned(), form: Form::Image(album.size) }];
+        let mut heads = vec![ColumnHead {
+            name: "image".to_owned(),
+            form: Form::Image(album.survey.spec.size),
+        }];
         if !album.classes.is_empty() {
             heads.push(ColumnHead { name: "label".to_owned(), form: Form::Text });
         }
@@ -36,7 +38,7 @@ impl Rows for ImageRows {
     }
 
     fn next(&mut self) -> Result<Option<Chunk>, DataError> {
-        let Album { root, size, classes, images, .. } = &*self.album;
+        let Album { root, survey, classes, images, .. } = &*self.album;
         let rest = &images[self.given..];
         let images = &rest[..rest.len().min(chunk_rows(&self.heads))];
         if images.is_empty() {
@@ -51,7 +53,7 @@ impl Rows for ImageRows {
                 name: album::name(root, path),
             };
             let files: Vec<ImageFile> = images.iter().map(file).collect();
-            pixels = decode_all(&files, *size)
+            pixels = decode_all(&files, survey.spec)
                 .map_err(|images| DataError::NoImages { path: self.path.to_string(), images })?;
         }
         let mut columns = vec![Cells::Pixels(pixels)];

@@ -2,12 +2,15 @@
 
 use crate::testing::{Folder, damage, png, read};
 
+const GREY: &str = "[7, 7, 7, 7, 7, 7]";
+const COLOUR: &str = "[10, 20, 30, 10, 20, 30]";
+
 /// Two classes, grey, of different sizes.
 fn photos() -> Folder {
     Folder::with(&[
         ("photos/cat/1.png", &png(2, 1, &[7])),
         ("photos/cat/old/2.png", &png(4, 2, &[9])),
-        ("photos/dog/1.PNG", &png(2, 1, &[10, 20, 30, 0])),
+        ("photos/dog/1.PNG", &png(2, 1, &[10, 20, 30, 255])),
         ("photos/dog/2.webp", b"x"),
         ("photos/notes.md", b"x"),
         ("photos/.hidden/1.png", b"x"),
@@ -19,11 +22,11 @@ fn the_folder_of_an_image_is_its_label() {
     let folder = photos();
     let read = folder.read("photos").unwrap();
     assert_eq!(read.names, ["image", "label"]);
-    // A grey first image makes all grey: 18 = 0.299 * 10 + 0.587 * 20 + 0.114 * 30.
+    // One image in colour does not make all so: 18 = 0.299 * 10 + 0.587 * 20 + 0.114 * 30.
     assert_eq!(read.rows, [["[7, 7]", "cat"], ["[9, 9]", "cat"], ["[18, 18]", "dog"]]);
     let files = folder.source("photos").find(None).unwrap();
     assert_eq!((files.natural_target(), files.count()), (Some("label"), 3));
-    assert_eq!(files.left_out(), ["1 image (neither PNG nor JPEG)"]);
+    assert!(files.left_out()[0].starts_with("2 files (neither PNG nor JPEG): "));
     assert_eq!(files.to_string(), "images, 1 × 2 × 1 pixels, 3 files");
 }
 
@@ -75,7 +78,7 @@ fn paths_in_a_table_become_images() {
     for path in ["photos/labels.csv", "photos"] {
         let read = folder.read(path).unwrap();
         assert_eq!(read.names, ["age", "file", "label"]);
-        assert_eq!(read.rows, [["1", "[7, 7]", "a"], ["2", "[18, 18]", "b"]], "{path}");
+        assert_eq!(read.rows, [["1", GREY, "a"], ["2", COLOUR, "b"]], "{path}");
     }
     let files = folder.source("photos").find(None).unwrap();
     assert_eq!(files.natural_target(), Some("label"));
@@ -93,10 +96,10 @@ fn images_are_found_though_some_are_missing_or_named_otherwise() {
         folder.write("photos/labels.csv", table.as_bytes());
         folder.read("photos/labels.csv").map(|read| read.rows)
     };
-    let rows = [["[7, 7]", "a"], ["[18, 18]", "b"]];
+    let rows = [[GREY, "a"], [COLOUR, "b"]];
     assert_eq!(read("file,label\ncat\\1.png,a\ndog\\1.PNG,b\n").unwrap(), rows);
     folder.write("photos/cat/only.png", &png(1, 2, &[7]));
-    folder.write("photos/dog/alone.png", &png(1, 2, &[18]));
+    folder.write("photos/dog/alone.png", &png(1, 2, &[10, 20, 30]));
     assert_eq!(read("file,label\nonly.png,a\nalone.png,b\n").unwrap(), rows);
     let told = read("file,label\ngone.png,a\ncat/1.png,b\n").unwrap_err().to_string();
     assert!(told.contains("\"gone.png\" in line 2 (no such file)"), "{told}");

@@ -69,7 +69,7 @@ pub(crate) fn open(file: &DataFile) -> Result<File, DataError> {
         let kind = if kind.is_dir() { "a folder" } else { "a pipe or a device" };
         return Err(DataError::NotAFile { path: file.name.to_string(), kind });
     }
-    File::open(&file.path).map_err(|error| refused(&file.name, error))
+    File::open(file.content_path()).map_err(|error| refused(&file.name, error))
 }
 
 /// Opens `file` to be read in any order: if it is packed, a temporary file with what is in it.

@@ -3,8 +3,8 @@
 use crate::decode_images::add_all;
 use crate::error::DataError;
 use crate::files::Files;
-use crate::rows::{Cells, Chunk, ColumnHead, Rows};
-use std::collections::HashMap;
+use crate::rows::{Cells, Chunk, ColumnHead, Form, Rows};
+use std::collections::{HashMap, HashSet};
 
 /// Opens one file at a time.
 pub(crate) struct Joined {
@@ -22,7 +22,7 @@ pub(crate) struct Joined {
 impl Joined {
     /// Opens the first of `files`.
     pub(crate) fn open(files: Files, pixels: bool) -> Result<Self, DataError> {
-        let open = files.open_one(&files.all()[0], pixels)?;
+        let open = files.open_one(0, pixels)?;
         let heads = open.heads().to_vec();
         let order = (0..heads.len()).collect();
         Ok(Self { files, pixels, heads, open, order, opened: 1, any: false })
@@ -31,7 +31,7 @@ impl Joined {
     fn open_next(&mut self) -> Result<bool, DataError> {
         let (first, next) = (&self.files.all()[0], self.files.all().get(self.opened));
         let Some(next) = next else { return Ok(false) };
-        self.open = self.files.open_one(next, self.pixels)?;
+        self.open = self.files.open_one(self.opened, self.pixels)?;
         self.order = order(&self.heads, self.open.heads(), &first.name, &next.name)?;
         self.opened += 1;
         Ok(true)
@@ -109,16 +109,16 @@ pub(crate) fn order(
     let place = |head: &ColumnHead| {
         let place = places.get(head.name.as_str()).copied();
         let place = place.ok_or_else(|| different(format!("has no column {:?} as", head.name)))?;
-        match others[place].form == head.form {
+        let is_date = |form| matches!(form, Form::Date | Form::Day);
+        match others[place].form == head.form || is_date(others[place].form) && is_date(head.form) {
             true => Ok(place),
             false => Err(different(format!("has another type of column {:?} than", head.name))),
         }
     };
     let order = heads.iter().map(place).collect::<Result<Vec<usize>, DataError>>()?;
-    match others.iter().find(|other| heads.iter().all(|head| head.name != other.name)) {
-        Some(other) if others.len() > heads.len() => {
-            Err(different(format!("has a column {:?}, unlike", other.name)))
-        }
+    let known: HashSet<&str> = heads.iter().map(|head| &*head.name).collect();
+    match others.iter().find(|other| !known.contains(&*other.name)) {
+        Some(other) => Err(different(format!("has a column {:?}, unlike", other.name))),
         _ => Ok(order),
     }
 }

@@ -5,13 +5,10 @@ use crate::chunk_rows::chunk_rows;
 use crate::data_file::DataFile;
 use crate::error::DataError;
 use crate::examples::Examples;
-use crate::heads;
+use crate::heads::{self, COLUMNS_MAX};
 use crate::json_objects::{Found, Objects};
 use crate::json_row::{Keys, Row};
 use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts};
-
-/// More keys than any table has: those of a file whose keys are data.
-const KEYS_MAX: usize = 1_000_000;
 
 /// The keys of all objects in `files`.
 ///
@@ -31,9 +28,9 @@ pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
                     }
                 }
             }
-            if keys.all.len() > KEYS_MAX {
+            if keys.all.len() > COLUMNS_MAX {
                 let (path, columns) = (file.name.to_string(), keys.all.len());
-                return Err(DataError::TooManyColumns { path, columns, limit: KEYS_MAX });
+                return Err(DataError::TooManyColumns { path, columns, limit: COLUMNS_MAX });
             }
         }
         if let Some(rows) = mistakes.any() {

@@ -1,7 +1,7 @@
 //! The target as labels, gathered while nobody knows yet whether it holds classes or values.
 
-use crate::cell::{Cell, as_iso, word_of};
-use std::collections::HashMap;
+use crate::cell::{Cell, Parser, as_iso, normalised};
+use foldhash::HashMap;
 
 /// More labels than a classification may have. A column with more holds values.
 pub(crate) const LABELS_MAX: usize = 65_536;
@@ -21,24 +21,22 @@ pub(crate) struct Labels {
 
 impl Labels {
     /// Takes in the target of the next row.
-    pub(crate) fn push(&mut self, cell: Cell, text: &str) {
+    pub(crate) fn push(&mut self, cell: Cell, text: &str, parser: &Parser) {
         if self.too_many {
             return;
         }
         let code = match cell {
             Cell::Missing => NO_LABEL,
-            // The same number is the same label however it is written.
-            Cell::Number(number) => self.code(&word_of(number, text)),
             Cell::Flag(flag) => match self.flags[usize::from(flag)] {
                 Some(code) => code,
                 None => {
-                    let code = self.code(text);
+                    let code = self.code(&normalised(text));
                     self.flags[usize::from(flag)] = Some(code);
                     code
                 }
             },
             Cell::Date(moment) if text.is_empty() => self.code(&as_iso(moment)),
-            _ => self.code(text),
+            _ => self.code(&parser.category((cell, text)).unwrap_or_default()),
         };
         self.rows.push(code);
         if self.codes.len() > LABELS_MAX {
@@ -91,7 +89,8 @@ mod tests {
 
     fn labels(cells: &[&str]) -> Labels {
         let mut labels = Labels::default();
-        cells.iter().for_each(|cell| labels.push(Notation::default().read(cell), cell));
+        let parser = Parser::new(&Notation::default(), false);
+        cells.iter().for_each(|cell| labels.push(parser.parse(cell).0, cell, &parser));
         labels
     }
 
@@ -106,7 +105,7 @@ mod tests {
     fn a_column_of_values_is_given_up() {
         let mut labels = Labels::default();
         for number in 0..LABELS_MAX + 10 {
-            labels.push(Cell::Number(number as f64), "");
+            labels.push(Cell::Number(number as f64), "", &Parser::new(&Notation::default(), false));
         }
         assert_eq!(labels.len(), None);
         assert!(labels.rows.is_empty());

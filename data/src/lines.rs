@@ -1,6 +1,7 @@
-//! Text with one kind of line end, checked line by line: UTF-8, of bounded length, quotes closed.
+//! Text with one kind of line end, checked line by line: of bounded length, quotes closed.
 //! The CSV reader behind it then counts lines as an editor does, whatever wrote the file.
 
+use crate::dialect::Syntax;
 use crate::quotes::Quotes;
 use std::io::{self, BufRead, ErrorKind, Read};
 use thiserror::Error;
@@ -11,9 +12,6 @@ pub(crate) const LINE_BYTES_MAX: usize = 64 << 20;
 /// A line that is no line of text; travels inside an [`io::Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(crate) enum LineError {
-    /// Not UTF-8.
-    #[error("line {0} is not UTF-8")]
-    NotUtf8(u64),
     /// Over [`LINE_BYTES_MAX`].
     #[error("line {0} is too long")]
     TooLong(u64),
@@ -28,51 +26,66 @@ pub(crate) struct Lines<R> {
     line: Vec<u8>,
     served: usize,
     number: u64,
-    quotes: Quotes,
+    pub(crate) quotes: Quotes,
+    /// `\r` in files of old Macs.
+    terminator: u8,
+    /// Since the start of the record, which a quote may continue over lines.
+    record_bytes: usize,
 }
 
 impl<R: BufRead> Lines<R> {
-    /// `delimiter` stands between cells.
-    pub(crate) fn new(inner: R, delimiter: u8) -> Self {
-        Self { inner, line: Vec::new(), served: 0, number: 0, quotes: Quotes::new(delimiter) }
+    pub(crate) fn new(inner: R, syntax: Syntax) -> Self {
+        Self {
+            inner,
+            line: Vec::new(),
+            served: 0,
+            number: 0,
+            quotes: Quotes::new(syntax),
+            terminator: b'\n',
+            record_bytes: 0,
+        }
+    }
+
+    fn start(&mut self) -> io::Result<()> {
+        let start = self.inner.fill_buf()?;
+        if !start.contains(&b'\n') && start.trim_ascii_end().contains(&b'\r') {
+            self.terminator = b'\r';
+        }
+        if start.starts_with("\u{feff}".as_bytes()) {
+            self.inner.consume(3);
+        }
+        Ok(())
     }
 
     /// Fetches the next line; `false` at the end.
     fn advance(&mut self) -> io::Result<bool> {
+        if self.number == 0 {
+            self.start()?;
+        }
         self.line.clear();
         self.served = 0;
         self.number += 1;
         let limit = LINE_BYTES_MAX as u64 + 1;
-        let length = self.inner.by_ref().take(limit).read_until(b'\n', &mut self.line)?;
+        let length = self.inner.by_ref().take(limit).read_until(self.terminator, &mut self.line)?;
         self.check(length).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
         if length > 0 {
-            self.end_with_newline();
-            self.quotes.follow(&self.line, self.number);
+            self.line.pop_if(|end| *end == b'\n');
+            while self.line.pop_if(|end| *end == b'\r').is_some() {}
+            self.quotes.follow(&mut self.line, self.number);
+            self.line.push(b'\n');
         }
         Ok(length > 0)
     }
 
-    fn check(&self, length: usize) -> Result<(), LineError> {
-        if length > LINE_BYTES_MAX {
-            return Err(LineError::TooLong(self.number));
-        }
-        if std::str::from_utf8(&self.line).is_err() {
-            return Err(LineError::NotUtf8(self.number));
-        }
-        match self.quotes.open_since() {
-            Some(line) if length == 0 => Err(LineError::OpenQuote(line)),
+    fn check(&mut self, length: usize) -> Result<(), LineError> {
+        self.record_bytes = length + self.quotes.open_since.map_or(0, |_| self.record_bytes);
+        match self.quotes.open_since {
+            _ if length > LINE_BYTES_MAX => Err(LineError::TooLong(self.number)),
+            Some(line) if length == 0 || self.record_bytes > LINE_BYTES_MAX => {
+                Err(LineError::OpenQuote(line))
+            }
             _ => Ok(()),
         }
-    }
-
-    fn end_with_newline(&mut self) {
-        if self.line.ends_with(b"\n") {
-            self.line.pop();
-        }
-        if self.line.ends_with(b"\r") {
-            self.line.pop();
-        }
-        self.line.push(b'\n');
     }
 }
 
@@ -95,7 +108,7 @@ mod tests {
 
     fn read(bytes: &[u8]) -> io::Result<String> {
         let mut text = String::new();
-        Lines::new(bytes, b',').read_to_string(&mut text)?;
+        Lines::new(bytes, Syntax::CSV).read_to_string(&mut text)?;
         Ok(text)
     }
 
@@ -107,16 +120,9 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_text_are_found_on_their_line() {
-        let error = read(b"a,b\n1,\xff\n").unwrap_err();
-        let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<LineError>());
-        assert_eq!(inner, Some(&LineError::NotUtf8(2)));
-    }
-
-    #[test]
     fn a_line_without_end_is_refused_rather_than_held_in_memory() {
         let endless = io::BufReader::new(io::repeat(b'1'));
-        let error = io::copy(&mut Lines::new(endless, b','), &mut io::sink()).unwrap_err();
+        let error = io::copy(&mut Lines::new(endless, Syntax::CSV), &mut io::sink()).unwrap_err();
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<LineError>());
         assert_eq!(inner, Some(&LineError::TooLong(1)));
     }

@@ -2,11 +2,13 @@
 
 use crate::data_file::DataFile;
 use crate::error::DataError;
+use crate::examples::Examples;
 use crate::format::Format;
 use crate::input::refused;
 use crate::path_columns::is_value;
 use crate::picture::is_picture;
 use glob::MatchOptions;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The files that `path` stands for: one, those that match a pattern, or those in a folder,
@@ -37,28 +39,73 @@ pub(crate) fn has_tables(folder: &Path) -> Result<bool, DataError> {
 }
 
 fn data_files(folder: &Path, name: &str) -> Result<impl Iterator<Item = PathBuf>, DataError> {
-    let is_data = |path: &PathBuf| Format::is_data(&path.to_string_lossy()) && path.is_file();
+    let is_data = |path: &PathBuf| {
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy().to_lowercase();
+        let is_prose = path.extension().is_some_and(|it| it == "txt")
+            && ["readme", "license", "licence"].contains(&&*stem);
+        Format::is_data(&path.to_string_lossy()) && !is_prose && path.is_file()
+    };
     Ok(entries(folder, name)?.into_iter().filter(is_data))
 }
 
 fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
-    if folder.join("_delta_log").is_dir() {
-        return Err(DataError::Foreign {
-            path: name.to_owned(),
-            kind: "a Delta table (it has a _delta_log), whose files may hold deleted rows",
-            expected: "an export of it as plain Parquet",
-        });
-    }
+    refuse_versioned(folder)?;
     let mut files: Vec<PathBuf> = data_files(folder, name)?.collect();
     if files.is_empty() {
         values(folder, &mut files)?;
+    }
+    if files.is_empty() {
+        files = entries(folder, name)?;
+        files.retain(|path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("xlsx")));
     }
     some(
         files,
         name,
         "a folder without data files",
-        "CSV, Parquet, JSON lines, NumPy, IDX, PNG or JPEG files",
+        "CSV, xlsx, Parquet, JSON lines, NumPy, IDX, PNG or JPEG files",
     )
+}
+
+/// Rejects a table whose log says which of its files count, and any partition of one.
+fn refuse_versioned(folder: &Path) -> Result<(), DataError> {
+    let root = folder.ancestors().find(|it| !is_value(it)).unwrap_or(folder);
+    let is_iceberg_file = |it: &PathBuf| it.to_string_lossy().ends_with(".metadata.json");
+    let is_iceberg = |metadata: &str| {
+        entries(&root.join(metadata), "").unwrap_or_default().iter().any(is_iceberg_file)
+    };
+    let (kind, expected) = if root.join("_delta_log").is_dir() {
+        (
+            "a Delta table (it has a _delta_log), whose files may hold deleted rows",
+            "plain Parquet; deltalake: DeltaTable(path).to_pandas().to_parquet(\"data.parquet\")",
+        )
+    } else if root.join(".hoodie").is_dir()
+        || is_iceberg("metadata")
+        || root.ends_with("data") && is_iceberg("../metadata")
+    {
+        (
+            "a Hudi or Iceberg table, whose files may hold deleted rows",
+            "an export of it as plain Parquet",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(DataError::Foreign { path: root.display().to_string(), kind, expected })
+}
+
+/// What lies in `folder` besides `files` and bookkeeping such as `_SUCCESS`.
+pub(crate) fn unread(folder: &Path, files: &[DataFile]) -> Examples {
+    let used: BTreeSet<&Path> = files.iter().flat_map(|file| file.path.ancestors()).collect();
+    let folders =
+        used.iter().filter(|it| it.starts_with(folder)).filter_map(|it| it.read_dir().ok());
+    let all: BTreeSet<PathBuf> = folders.flatten().flatten().map(|entry| entry.path()).collect();
+    let mut unread = Examples::default();
+    for path in all.iter().filter(|path| !used.contains(path.as_path())) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if !is_hidden(path) || name.starts_with('_') && Format::is_data(&name) {
+            unread.add(|| path.display().to_string());
+        }
+    }
+    unread
 }
 
 /// Removes files such as `test.csv` from a folder's tables if there is a `train.csv`, and names them.
@@ -66,19 +113,34 @@ pub(crate) fn take_held_out(files: &mut Vec<DataFile>) -> Vec<String> {
     let name =
         |file: &DataFile| file.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let has = |file: &DataFile, words: &[&str]| {
-        name(file)
-            .to_lowercase()
-            .split(|it: char| !it.is_alphabetic())
-            .any(|word| words.contains(&word))
+        let name = name(file).to_lowercase();
+        let is_it = |word: &str| {
+            words.contains(
+                &word.trim_end_matches("data").trim_end_matches("set").trim_start_matches("data"),
+            )
+        };
+        name.split(|it: char| !it.is_alphabetic()).any(is_it)
     };
     let is_training = |file: &DataFile| has(file, &["train", "training"]);
     // The readers of arrays pair their files themselves.
-    if !files.iter().any(|file| {
-        is_training(file) && has(file, &["csv", "tsv", "parquet", "json", "jsonl", "ndjson"])
-    }) {
+    if !files
+        .iter()
+        .any(|file| is_training(file) && !has(file, &["npy", "npz", "ubyte", "png", "jpg", "jpeg"]))
+    {
         return Vec::new();
     }
-    let held_out = ["test", "testing", "val", "valid", "validation", "dev", "eval", "submission"];
+    let held_out = [
+        "test",
+        "testing",
+        "val",
+        "valid",
+        "validation",
+        "dev",
+        "eval",
+        "holdout",
+        "submission",
+        "samplesubmission",
+    ];
     files
         .extract_if(.., |file| has(file, &held_out) && !is_training(file))
         .map(|file| name(&file))
@@ -105,6 +167,12 @@ fn matching(pattern: &str) -> Result<Vec<DataFile>, DataError> {
     let visible = |path: &PathBuf| !is_hidden(path) && path.is_file();
     let mut files: Vec<PathBuf> = found.filter_map(Result::ok).filter(visible).collect();
     files.sort();
+    files
+        .iter()
+        .filter_map(|it| it.parent())
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .try_for_each(refuse_versioned)?;
     some(files, pattern, "matches no file", "a pattern such as data/*.csv")
 }
 
@@ -142,5 +210,13 @@ pub(crate) fn entries(folder: &Path, name: &str) -> Result<Vec<PathBuf>, DataErr
 /// `_DSC0001.JPG`.
 fn is_hidden(path: &Path) -> bool {
     let name = path.file_name().map(|name| name.to_string_lossy());
-    name.is_none_or(|name| name.starts_with('.') || name.starts_with('_') && !is_picture(&name))
+    let may_be_class = |name: &str| {
+        path.is_dir()
+            && !["__MACOSX", "__pycache__", "_temporary", "_spark_metadata"].contains(&name)
+    };
+    name.is_none_or(|name| {
+        name.starts_with('.')
+            || name.starts_with("~$")
+            || name.starts_with('_') && !is_picture(&name) && !may_be_class(&name)
+    })
 }

@@ -1,19 +1,20 @@
 //! The first pass over the rows: what each column looks like, and what is needed of single rows to
-//! split them. Decides only what later passes need to read cells at all: the decimal mark.
+//! split them.
 
-use crate::cell::{Cell, Notation, word_of};
+use crate::cell::{Cell, Notation, Parser};
 use crate::column_ref::{ColumnRef, listed};
 use crate::error::DataError;
 use crate::examples::Examples;
 use crate::files::Files;
-use crate::format::Format;
 use crate::labels::Labels;
-use crate::marks::{self, Marks, NEARLY_ALL};
 use crate::pass::{AllRows, Part, Side, Tell};
-use crate::rows::{Cells, Chunk, Form};
-use crate::seen::{Seen, meaning};
+use crate::rows::{Chunk, Form};
+use crate::seen::Seen;
+use crate::source::Source;
 use crate::spec::{DataSpec, HeldBack};
 use crate::suspect_rows::SuspectRows;
+use crate::{marks, spelling};
+use std::collections::{BTreeSet, HashMap};
 
 /// What the first pass has found.
 pub(crate) struct Look {
@@ -22,8 +23,7 @@ pub(crate) struct Look {
     pub(crate) columns: Vec<Seen>,
     pub(crate) roles: Roles,
     pub(crate) notes: Notes,
-    /// A column with numbers such as `1.234`, if nothing tells what the mark parts.
-    pub(crate) open_marks: Option<String>,
+    pub(crate) parsers: Vec<Parser>,
 }
 
 /// Columns that do more than feed a model.
@@ -33,7 +33,7 @@ pub(crate) struct Roles {
     pub(crate) time: Option<usize>,
     pub(crate) group: Option<usize>,
     pub(crate) split: Option<usize>,
-    pub(crate) left_out: Vec<usize>,
+    pub(crate) left_out: BTreeSet<usize>,
 }
 
 /// What is kept of every row, as far as the split needs it: a few bytes each.
@@ -49,8 +49,8 @@ pub(crate) struct Notes {
     pub(crate) suspects: SuspectRows,
     /// Rows without a target.
     pub(crate) lacking: Vec<u32>,
-    /// The first row without a time.
-    pub(crate) not_a_time: Option<DataError>,
+    /// The place and the cell of the first row without a time.
+    pub(crate) not_a_time: Option<(String, String)>,
     /// Rows of which the column `split` does not say what they are for.
     pub(crate) odd_sides: Examples,
     /// About how many bytes a row takes in a partition.
@@ -59,37 +59,50 @@ pub(crate) struct Notes {
 
 /// Goes through all rows.
 pub(crate) fn look(spec: &DataSpec, tell: Tell) -> Result<Look, DataError> {
-    let data = spec.source.find(spec.target.as_ref())?;
+    let stored = spec.stored.as_deref();
+    let find = |source: &Source| {
+        Source { legacy: stored.is_some(), ..source.clone() }.find(spec.target.as_ref())
+    };
+    let mut data = find(&spec.source)?;
+    if let Some((_, transform)) = stored {
+        data = data.with_images_of(transform.image())?;
+    }
+    let notation =
+        stored.map_or_else(|| spec.notation(&data), |(_, transform)| transform.notation.clone());
     let roles = Roles::find(spec, &data)?;
     let mut held_back = Vec::new();
     for (key, part, side) in
         [("validation", &spec.validation, Side::Validation), ("test", &spec.test, Side::Test)]
     {
         if let HeldBack::File(source) = part {
-            let files = source.find(spec.target.as_ref()).and_then(|it| it.with_images_as(&data));
+            let files = find(source).and_then(|it| it.with_images_of(data.image()));
             let blamed = |error: DataError| DataError::Key { key, problem: error.to_string() };
             let files = files.map_err(blamed)?;
-            let decimal = marks::notice(&files)?;
-            held_back.push(Part { files, side: Some(side), decimal });
+            let marks =
+                marks::of_held_out(&files, &notation, spec.decimal.filter(|_| stored.is_none()))?;
+            held_back.push(Part { files, side: Some(side), marks });
         }
     }
-    let mut notation = spec.notation();
-    let mut rows = AllRows::new(data, held_back, notation.decimal, tell);
-    let (mut columns, mut notes, marks) = go_through(&rows, &notation, &roles)?;
-    let delimiter = rows.data().delimiter();
-    let decimal = spec.decimal.or_else(|| marks::decimal(&marks, delimiter));
-    // Where commas part the cells, nobody expects another one in a number.
-    let is_open = |marks: &Marks| decimal.is_none() && delimiter == Some(';') && marks.is_open();
-    let open_marks = marks.iter().position(is_open).map(|at| columns[at].head.name.clone());
-    let decimal = decimal.unwrap_or(notation.decimal);
-    let forms = date_forms(&columns, &notation.dates);
-    if decimal != notation.decimal || !forms.is_empty() {
-        (notation.decimal, rows.decimal) = (decimal, decimal);
-        notation.dates.extend(forms);
-        (columns, notes, _) = go_through(&rows, &notation, &roles)?;
+    let base = Parser::new(&notation, stored.is_some()).for_columns(data.heads());
+    let infer = |columns: &[Seen]| match stored {
+        Some(_) => (notation.clone(), base.clone()),
+        None => spelling::infer(spec, &data, &roles, columns),
+    };
+    // The first rows nearly always show how the file is written, which saves a pass.
+    let (_, guess) = infer(&Seen::scan(&data, &base, 1)?);
+    let mut rows = AllRows::new(data.clone(), held_back, tell);
+    let (mut columns, mut notes) = go_through(&mut rows, &guess, &roles)?;
+    let (mut notation, parsers) = infer(&columns);
+    if guess
+        .iter()
+        .zip(&parsers)
+        .any(|(a, b)| (a.decimal(), a.spelling) != (b.decimal(), b.spelling))
+    {
+        (columns, notes) = go_through(&mut rows, &parsers, &roles)?;
+        notation.dates = infer(&columns).0.dates;
     }
-    if let Some(problem) = notes.not_a_time.take() {
-        return Err(problem);
+    if let (Some((place, cell)), Some(time)) = (notes.not_a_time.take(), roles.time) {
+        return Err(not_a_time(&place, &cell, &columns[time], "set data.dates ="));
     }
     if let Some(rows) = notes.odd_sides.any() {
         let problem = format!("{rows}, expected train, validation or test in each row");
@@ -103,57 +116,35 @@ pub(crate) fn look(spec: &DataSpec, tell: Tell) -> Result<Look, DataError> {
             _ => size_of::<f32>(),
         })
         .sum();
-    Ok(Look { rows, notation, columns, roles, notes, open_marks })
+    Ok(Look { rows, notation, columns, roles, notes, parsers })
 }
 
 fn go_through(
-    rows: &AllRows,
-    notation: &Notation,
+    rows: &mut AllRows,
+    parsers: &[Parser],
     roles: &Roles,
-) -> Result<(Vec<Seen>, Notes, Vec<Marks>), DataError> {
-    let mut columns: Vec<Seen> = rows.heads()?.into_iter().map(Seen::new).collect();
-    let (mut notes, mut marks) = (Notes::default(), Vec::new());
+) -> Result<(Vec<Seen>, Notes), DataError> {
+    rows.marks = parsers.iter().map(Parser::decimal).collect();
+    let mut columns: Vec<Seen> = rows.data().heads().iter().cloned().map(Seen::new).collect();
+    let mut notes = Notes::default();
     let count = rows.go_through(false, |first, side, chunk| {
-        for (seen, cells) in columns.iter_mut().zip(&chunk.columns) {
-            let before = (seen.counts_rows, seen.rises);
-            seen.add(cells, &chunk.places, notation);
+        for ((seen, cells), parser) in columns.iter_mut().zip(&chunk.columns).zip(parsers) {
+            let before = (seen.counts_rows, seen.rises, seen.marks, seen.styles);
+            seen.add(cells, &chunk.places, parser);
             if side.is_some() {
-                // Another file begins anew.
-                (seen.counts_rows, seen.rises) = before;
+                // A held-out file has its own index and its own spelling.
+                (seen.counts_rows, seen.rises, seen.marks, seen.styles) = before;
             }
         }
-        if side.is_none() && rows.data().format() == Format::Csv {
-            marks::add(&mut marks, &chunk.columns);
-            notes.suspects.add(chunk, rows.data().delimiter().unwrap_or(','));
-        }
+        notes.suspects.add(chunk, rows.files_of(side));
         if let Some(side) = side.filter(|side| notes.files.last().is_none_or(|it| it.1 != *side)) {
             notes.files.push((first, side));
         }
-        notes.add(first, chunk, notation, roles, &columns);
+        notes.add(first, chunk, parsers, roles);
         Ok(())
     })?;
     notes.rows = count;
-    Ok((columns, notes, marks))
-}
-
-/// The forms in which columns hold dates, where only one is possible.
-///
-/// `01/02/2021` must not be the first of February in one column and the second of January in another:
-/// the first column decides.
-fn date_forms(columns: &[Seen], said: &[String]) -> Vec<String> {
-    let mut forms: Vec<String> = Vec::new();
-    let is_known = |forms: &[String], form: &str| {
-        let other = form.replace("%d", "\0").replace("%m", "%d").replace('\0', "%m");
-        said.iter().chain(forms).any(|known| *known == form || *known == other)
-    };
-    for seen in columns.iter().filter(|seen| seen.may_be_dates(NEARLY_ALL)) {
-        if let [form] = seen.date_forms.left()[..]
-            && !is_known(&forms, form)
-        {
-            forms.push(form.to_owned());
-        }
-    }
-    forms
+    Ok((columns, notes))
 }
 
 impl Notes {
@@ -174,38 +165,26 @@ impl Notes {
         rows.chunk_by(|a, b| key(a).0 == key(b).0).map(<[u32]>::to_vec).collect()
     }
 
-    fn add(
-        &mut self,
-        first: usize,
-        chunk: &Chunk,
-        notation: &Notation,
-        roles: &Roles,
-        columns: &[Seen],
-    ) {
-        let read = |column: usize, row: usize| {
-            read(&chunk.columns[column], row, notation, columns[column].head.form)
-        };
+    fn add(&mut self, first: usize, chunk: &Chunk, parsers: &[Parser], roles: &Roles) {
+        let read = |column: usize, row: usize| parsers[column].cell(&chunk.columns[column], row);
         for row in 0..chunk.places.len() {
             let (cell, text) = read(roles.target, row);
-            self.labels.push(cell, text);
+            self.labels.push(cell, text, &parsers[roles.target]);
             if cell == Cell::Missing {
                 self.lacking.push((first + row) as u32);
             }
             if let Some(column) = roles.time {
                 let (cell, text) = read(column, row);
-                self.times.push(match cell {
-                    Cell::Date(time) | Cell::Number(time) => time,
-                    _ => {
-                        // Perhaps the form of the dates is still to be noticed.
-                        let place = chunk.places.name(row);
-                        let not_a_time = || not_a_time(&place, &columns[column].head.name, text);
-                        self.not_a_time.get_or_insert_with(not_a_time);
-                        f64::NAN
-                    }
-                });
+                let time =
+                    parsers[column].value((cell, text)).filter(|_| !matches!(cell, Cell::Flag(_)));
+                if time.is_none() {
+                    self.not_a_time
+                        .get_or_insert_with(|| (chunk.places.name(row), text.to_owned()));
+                }
+                self.times.push(time.unwrap_or(f64::NAN));
             }
             if let Some(column) = roles.group {
-                self.groups.push(group_of(read(column, row)));
+                self.groups.push(group_of(read(column, row), &parsers[column]));
             }
             if let Some(column) = roles.split {
                 let (_, text) = read(column, row);
@@ -218,28 +197,12 @@ impl Notes {
     }
 }
 
-/// What a cell stands for, and its text where it has one.
-pub(crate) fn read<'a>(
-    cells: &'a Cells,
-    row: usize,
-    notation: &Notation,
-    form: Form,
-) -> (Cell, &'a str) {
-    match cells {
-        Cells::Texts(texts) => (notation.read(texts.get(row)), texts.get(row)),
-        Cells::Numbers(numbers) => match meaning(form, numbers[row]) {
-            Cell::Flag(true) => (Cell::Flag(true), "true"),
-            Cell::Flag(false) => (Cell::Flag(false), "false"),
-            cell => (cell, ""),
-        },
-        Cells::Pixels(_) => (Cell::Missing, ""),
-    }
-}
-
 /// A number that stands for a group: the same on every machine.
-pub(crate) fn group_of((cell, text): (Cell, &str)) -> u64 {
+pub(crate) fn group_of((cell, text): (Cell, &str), parser: &Parser) -> u64 {
     let hash = match cell {
-        Cell::Number(number) => blake3::hash(word_of(number, text).as_bytes()),
+        Cell::Number(_) | Cell::Text => {
+            blake3::hash(parser.category((cell, text)).unwrap_or_default().as_bytes())
+        }
         Cell::Date(moment) if text.is_empty() => blake3::hash(&moment.to_le_bytes()),
         _ => blake3::hash(text.as_bytes()),
     };
@@ -255,10 +218,19 @@ fn side_named(text: &str) -> Option<Side> {
     }
 }
 
-pub(crate) fn not_a_time(place: &str, column: &str, found: &str) -> DataError {
+/// `setting` is how the caller's user states a date format.
+pub(crate) fn not_a_time(place: &str, found: &str, seen: &Seen, setting: &str) -> DataError {
+    let fix = match seen.date_evidence.suggestions() {
+        _ if found.is_empty() => "fill it in, or delete the row".to_owned(),
+        _ if seen.date_evidence.is_inconsistent() => {
+            "the column mixes day-first and month-first dates".to_owned()
+        }
+        Some(formats) => format!("for the order of day and month, {setting} {formats}"),
+        None => format!("for another date format, {setting} \"%d.%m.%Y\" or the like"),
+    };
     let problem = format!(
-        "{place}: {column} = {found:?}, expected a date or a number in each row; \
-         data.dates says how dates are written"
+        "{place}: {} = {found:?}, expected a date or a number in each row; {fix}",
+        seen.head.name
     );
     DataError::Key { key: "time", problem }
 }
@@ -266,12 +238,18 @@ pub(crate) fn not_a_time(place: &str, column: &str, found: &str) -> DataError {
 impl Roles {
     /// Finds all columns that the study names; those that are not there are told at once.
     fn find(spec: &DataSpec, files: &Files) -> Result<Self, DataError> {
-        let heads = files.open(false)?.heads().to_vec();
-        let names: Vec<&str> = heads.iter().map(|head| head.name.as_str()).collect();
+        let names: Vec<&str> = files.heads().iter().map(|head| head.name.as_str()).collect();
+        let places: HashMap<&str, usize> = names.iter().copied().zip(0..).collect();
+        let hints: String = files.warnings().map(|warning| format!("; {warning}")).collect();
         let mut wrong = Vec::new();
         let mut place = |key: &'static str, column: &ColumnRef| {
+            if let ColumnRef::Name(name) = column
+                && let Some(place) = places.get(&**name)
+            {
+                return Some(*place);
+            }
             let found = column.place(files.name(), &names);
-            found.map_err(|error| wrong.push((key, error.to_string()))).ok()
+            found.map_err(|error| wrong.push((key, format!("{error}{hints}")))).ok()
         };
         let natural = || files.natural_target().map(|name| ColumnRef::Name(name.to_owned()));
         let target = spec.target.clone().or_else(natural).ok_or_else(|| DataError::Key {
@@ -290,7 +268,9 @@ impl Roles {
         let places: Vec<_> =
             named.iter().map(|(key, name)| place(key, &ColumnRef::Name((*name).clone()))).collect();
         for ((key, name), at) in named.into_iter().zip(places) {
-            if at.is_some() && at == target && !spec.is_series() {
+            if let Some(found) = at.map(|at| names[at]).filter(|found| found != name) {
+                wrong.push((key, format!("no column {name:?}, expected {found:?}")));
+            } else if at.is_some() && at == target && !spec.is_series() {
                 wrong.push((key, format!("{name} is the target; data.task says what it is")));
             }
         }

@@ -1,7 +1,9 @@
 //! A file gives the result of its clean twin, or a message that names the cause.
 
 use crate::testing::{Folder, png};
-use crate::{ColumnRef, DataPlan, DataSpec, HeldBack, TaskKind, Unlabelled};
+use crate::{
+    ColumnRef, DataPlan, DataSpec, HeldBack, KindName, Source, Stated, TaskKind, Unlabelled,
+};
 use std::sync::Arc;
 
 fn table(header: &str, line: impl Fn(usize) -> String) -> String {
@@ -19,11 +21,27 @@ fn plan(text: &str, change: impl Fn(&mut DataSpec)) -> DataPlan {
 }
 
 fn predict(plan: &DataPlan, text: &str) -> Result<Unlabelled, String> {
+    predict_as(plan, text, |_, _| ())
+}
+
+fn predict_as(
+    plan: &DataPlan,
+    text: &str,
+    state: impl Fn(&mut Source, &mut Stated),
+) -> Result<Unlabelled, String> {
     let folder = Folder::with(&[("new.csv", text.as_bytes())]);
-    folder
-        .source("new.csv")
-        .read_unlabelled(&plan.transform, &plan.problem, &[])
+    let (mut source, mut stated) = (folder.source("new.csv"), Stated::default());
+    state(&mut source, &mut stated);
+    source
+        .read_unlabelled_with(&stated, &plan.transform, &plan.problem, &[])
         .map_err(|it| it.to_string())
+}
+
+fn refusal(text: &str, change: impl Fn(&mut DataSpec)) -> String {
+    let folder = Folder::with(&[("t.csv", text.as_bytes())]);
+    let mut spec = DataSpec { target: Some("y".into()), ..DataSpec::of(folder.source("t.csv")) };
+    change(&mut spec);
+    spec.plan(Arc::new(|_| ())).err().unwrap().to_string()
 }
 
 #[track_caller]
@@ -57,7 +75,6 @@ fn a_model_trained_on_grouped_thousands_keeps_reading_them() {
     let plan = plan(&sales(), |spec| spec.decimal = Some(','));
     let grouped = predict(&plan, "region,x\nnorth,1.125\nnorth,3\n").unwrap();
     assert_eq!(grouped.rows, predict(&plan, "region,x\nnorth,1125\nnorth,3\n").unwrap().rows);
-    says(&grouped.warnings, "',' as the decimal mark");
 }
 
 #[test]
@@ -86,17 +103,17 @@ fn dates_and_numbers_are_not_taken_for_each_other() {
         &table("day,x,y\n", |row| format!("{}.03.23,{},{}.5", 1 + row % 28, row % 5, row % 7)),
         |_| (),
     );
-    assert_eq!(plan.columns()[0].holds, "dates from 2023-03-01 to 2023-03-28");
-    says(&plan.remarks, "\"%d.%m.%y\"");
-    assert!(predict(&plan, "day,x\n44971,1\n").unwrap_err().contains("new.csv:2 (\"44971\")"));
+    assert_eq!(plan.columns()[0].holds, "dates from 2023-03-01 to 2023-03-28 (%d.%m.%y)");
+    says(&plan.remarks, "1970 to 2069");
+    let rows = |day: &str| predict(&plan, &format!("day,x\n{day},1\n")).map(|it| it.rows);
+    for day in ["44986", "1677628800", "20230301", "1 March 2023"] {
+        assert_eq!(rows(day).unwrap(), rows("2023-03-01").unwrap(), "{day}");
+    }
+    assert!(rows("17").unwrap_err().contains("new.csv:2 (\"17\")"));
     assert!(
         predict(&plan, "day,x\n2023-03-01,2023-03-01\n")
             .unwrap_err()
-            .contains("column x: 1 cell holds a date")
-    );
-    assert_eq!(
-        predict(&plan, "day,x\n1677628800,1\n").unwrap().rows,
-        predict(&plan, "day,x\n2023-03-01,1\n").unwrap().rows
+            .contains("column x: 1 cell holds no number")
     );
 }
 
@@ -104,8 +121,15 @@ fn dates_and_numbers_are_not_taken_for_each_other() {
 fn a_pandas_header_that_training_lacked_is_reported() {
     let text = table("", |row| format!("{}.5,{},{}.5", row % 3, row % 5, row % 7));
     let plan = plan(&text, |spec| spec.target = Some(ColumnRef::Number(-1)));
-    says(&predict(&plan, "0,1\n1.5,2\n").unwrap().warnings, "header=False");
-    says(&predict(&plan, ",0,1\n0,1.5,2\n").unwrap().warnings, "index=False");
+    let clean = predict(&plan, "1.5,2\n").unwrap().rows;
+    // With two columns, `0,1` is as likely a row.
+    says(&predict(&plan, "0,1\n1.5,2\n").unwrap().warnings, "--header true");
+    assert_eq!(
+        predict_as(&plan, "0,1\n1.5,2\n", |source, _| source.header = Some(true)).unwrap().rows,
+        clean
+    );
+    let indexed = predict(&plan, ",0,1\n0,1.5,2\n").unwrap();
+    assert_eq!((indexed.rows, indexed.warnings.len()), (clean, 2));
     assert!(predict(&plan, "1.5,2\n0,1\n").unwrap().warnings.is_empty());
 }
 
@@ -115,7 +139,7 @@ fn title_rows_above_the_header_are_skipped_and_counted() {
     for (title, delimiter) in [("Sales,,\n,,\n", ","), ("Sales of 2021\nBy region, net\n\n", ";")] {
         let text = title.to_owned() + &sales().replace(',', delimiter);
         let titled = plan(&text, |_| ());
-        assert_eq!(titled.transform, clean.transform);
+        assert_eq!(titled.transform.columns, clean.transform.columns);
         says(&titled.remarks, "2 rows above the header");
         assert_eq!(predict(&clean, &text).unwrap().rows, predict(&clean, &sales()).unwrap().rows);
     }
@@ -123,10 +147,23 @@ fn title_rows_above_the_header_are_skipped_and_counted() {
 
 #[test]
 fn total_rows_and_stray_quotes_are_reported_with_their_line() {
-    says(&plan(&(sales() + "Total,9,999\n"), |_| ()).remarks, "t.csv:122: the last row");
+    let total = plan(&(sales() + "Total,9,999\n"), |_| ());
+    says(&total.remarks, "t.csv:122 (\"Total\")");
+    assert_eq!(total.problem, plan(&sales(), |_| ()).problem);
+    let inches = sales() + "\"big,1,1\nnorth,1,1\n5\",1,1\n";
+    let swallowed = plan(&inches, |_| ());
     says(
-        &plan(&(sales() + "\"big,1,1\nnorth,1,1\n5\",1,1\n"), |_| ()).remarks,
-        "t.csv:122: a quoted cell spans 3 lines",
+        &swallowed.remarks,
+        "t.csv:122 (3 lines); if quotes are part of the values, set data.quoting = false",
+    );
+    assert_eq!(
+        plan(&inches, |spec| spec.source.quoting = Some(false)).rows().iter().sum::<usize>(),
+        123
+    );
+    assert!(predict(&total, &inches).unwrap_err().contains("--quoting false"));
+    assert_eq!(
+        predict_as(&total, &inches, |source, _| source.quoting = Some(false)).unwrap().rows.rows(),
+        123
     );
     assert!(
         plan(&(sales().replace("south", "total") + "\"two\nlines\",1,1\ntotal,1,1\n"), |_| ())
@@ -160,7 +197,11 @@ fn a_doubtful_task_is_reported() {
     let censored = table("x,y\n", |row| {
         format!("{},{}{}.5", row % 7, if row % 10 == 0 { "<" } else { "" }, row % 10)
     });
-    says(&plan(&censored, |_| ()).remarks, "12 cells such as \"<0.5\"");
+    assert!(refusal(&censored, |_| ()).contains("add \"<0.5\" to data.missing"));
+    assert_eq!(
+        plan(&censored, |spec| spec.task = Some(TaskKind::Classification)).problem.outputs(),
+        10
+    );
     assert_eq!(
         plan(&censored, |spec| spec.missing = Some(vec!["<0.5".to_owned()])).problem.outputs(),
         1
@@ -188,4 +229,73 @@ fn numbered_folders_are_classes_and_camera_files_are_images() {
     });
     let plan = plan_in(&folder, "p", |spec| spec.target = None);
     assert_eq!((plan.rows().iter().sum::<usize>(), plan.problem.outputs()), (30, 3));
+}
+
+#[test]
+fn text_that_looks_identical_is_one_class_and_declared_codes_stay_distinct() {
+    let labels = ["café", "cafe\u{301}", "café\u{200b}", "a b", "a\u{a0}b", "a  b"];
+    let text = table("x,y\n", |row| format!("{},{}", row % 7, labels[row % 6]));
+    assert_eq!(plan(&text, |_| ()).problem.outputs(), 2);
+    let codes = ["3.1", "3.10", "3.2"];
+    let text = table("x,y\n", |row| format!("{},{}", codes[row % 3], codes[row / 3 % 3]));
+    let declared = plan(&text, |spec| {
+        spec.task = Some(TaskKind::Classification);
+        spec.kinds.insert("x".into(), KindName::Category);
+    });
+    assert_eq!(declared.problem.outputs(), 3);
+    let ids = predict(&declared, "x\n3.1\n3.10\n3.2\n").unwrap().rows.categories;
+    assert!(ids.iter().all(|id| *id > 0) && ids[0] != ids[1], "{ids:?}");
+}
+
+#[test]
+fn the_flags_that_predict_advises_work() {
+    let plan = plan(
+        &table("day,x,y\n", |row| format!("2023-03-{},{}.5,{}.5", 1 + row % 28, row % 5, row % 7)),
+        |_| (),
+    );
+    let clean = predict(&plan, "day,x\n2023-03-04,1125\n2023-03-04,2.5\n").unwrap().rows;
+    let dates = "day,x\n03/04/2023,1125\n03/04/2023,2.5\n";
+    assert!(predict(&plan, dates).unwrap_err().ends_with("--dates \"%d/%m/%Y\" or \"%m/%d/%Y\""));
+    assert_eq!(
+        predict_as(&plan, dates, |_, it| it.dates = vec!["%m/%d/%Y".into()]).unwrap().rows,
+        clean
+    );
+    let marks = "day;x\n2023-03-04;1.125\n2023-03-04;2,5\n";
+    assert!(predict(&plan, marks).unwrap_err().ends_with("--decimal ,"));
+    assert_eq!(predict_as(&plan, marks, |_, it| it.decimal = Some(',')).unwrap().rows, clean);
+}
+
+#[test]
+fn the_keys_that_date_messages_advise_work() {
+    let holds = |plan: DataPlan| plan.columns()[0].holds.clone();
+    let short =
+        table("day,y\n", |row| format!("23/{:02}/{:02},{}.5", 1 + row % 12, 1 + row % 28, row % 7));
+    says(&plan(&short, |_| ()).remarks, "data.dates = \"%y/%m/%d\" would fit too");
+    let stated = plan(&short, |spec| spec.dates = vec!["%y/%m/%d".into()]);
+    assert_eq!(holds(stated), "dates from 2023-01-01 to 2023-12-28 (%y/%m/%d)");
+    let serials = table("day,y\n", |row| match row {
+        7 => "44986,1.5".to_owned(),
+        _ => format!("2023-02-{},{}.5", 1 + row % 28, row % 7),
+    });
+    assert!(refusal(&serials, |_| ()).contains("data.kinds.day = \"date\""));
+    let declared = plan(&serials, |spec| spec.kinds = [("day".into(), KindName::Date)].into());
+    assert!(holds(declared).starts_with("dates from 2023-02-01 to 2023-03-01"));
+}
+
+#[test]
+fn a_version_1_transform_ignores_alpha_as_it_did() {
+    let folder = Folder::with(&[]);
+    (0..20).for_each(|n| folder.write(&format!("p/{}/{n}.png", n % 2), &png(1, 1, &[n as u8, 0])));
+    let mut plan = plan_in(&folder, "p", |spec| spec.target = None);
+    let pixels = |plan: &DataPlan| {
+        folder
+            .source("p/1/7.png")
+            .read_unlabelled(&plan.transform, &plan.problem, &[])
+            .unwrap()
+            .rows
+            .pixels
+    };
+    assert_eq!(pixels(&plan), [255]);
+    plan.transform.version = 1;
+    assert_eq!(pixels(&plan), [7]);
 }

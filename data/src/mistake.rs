@@ -1,7 +1,8 @@
 //! What is wrong with the meaning of cells: all of it at once, each with examples and with what
 //! would help.
 
-use crate::seen::Example;
+use crate::cell::shortened;
+use crate::seen::{EXAMPLES, Example};
 use std::fmt;
 
 /// Cells of one column that cannot be used.
@@ -19,9 +20,9 @@ impl Mistake {
     pub(crate) fn new(problem: String, examples: &[Example], advice: String) -> Self {
         let example = |it: &Example| match it.cell.is_empty() {
             true => it.place.clone(),
-            false => format!("{} ({:?})", it.place, it.cell),
+            false => format!("{} ({:?})", it.place, shortened(&it.cell)),
         };
-        Self { problem, examples: examples.iter().map(example).collect(), advice }
+        Self { problem, examples: examples.iter().take(EXAMPLES).map(example).collect(), advice }
     }
 }
 

@@ -74,7 +74,7 @@ fn element(kind: &str) -> Result<Element, String> {
         (Some('f'), Some(size @ (2 | 4 | 8))) => Ok(Element::Float(size)),
         (Some('S' | 'a'), Some(size)) => Ok(Element::Bytes(size)),
         (Some('U'), Some(letters)) => Ok(Element::Letters(letters)),
-        (Some('M'), _) => moments(kind).ok_or_else(|| format!("moments of type {kind}")),
+        (Some('M' | 'm'), _) => moments(kind).ok_or_else(|| format!("moments of type {kind}")),
         (Some('O'), _) => Err("Python objects".to_owned()),
         (Some('c'), _) => Err("complex numbers".to_owned()),
         (Some('[' | 'V') | None, _) => Err("records".to_owned()),
@@ -83,7 +83,11 @@ fn element(kind: &str) -> Result<Element, String> {
 }
 
 fn moments(kind: &str) -> Option<Element> {
-    let (seconds, parts) = match kind.strip_prefix("M8[")?.strip_suffix(']')? {
+    let is_date = kind.starts_with('M');
+    let (seconds, parts) = match kind[1..].strip_prefix("8[")?.strip_suffix(']')? {
+        "Y" if is_date => return Some(Element::Months(12)),
+        "M" if is_date => return Some(Element::Months(1)),
+        "W" => (604_800, 1),
         "D" => (86_400, 1),
         "h" => (3600, 1),
         "m" => (60, 1),
@@ -93,5 +97,9 @@ fn moments(kind: &str) -> Option<Element> {
         "ns" => (1, 1_000_000_000),
         _ => return None,
     };
-    Some(Element::Moment { seconds, parts })
+    Some(if is_date {
+        Element::Moment { seconds, parts }
+    } else {
+        Element::Duration { seconds, parts }
+    })
 }

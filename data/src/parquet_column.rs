@@ -1,7 +1,9 @@
 //! One column of a Parquet row group, as texts or numbers. Source: Parquet's `LogicalTypes.md`;
 //! older files say the same by "converted types".
 
-use crate::rows::{Cells, Form, ImageSize, Texts};
+use crate::cell::timestamp::seconds_of;
+use crate::picture::ImageSpec;
+use crate::rows::{Cells, Form, Texts};
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type};
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int96};
@@ -27,8 +29,14 @@ pub(crate) enum Kind {
     Half,
     /// Moments in so many units a second; fewer than 1 if the unit is a day.
     Date(f64),
+    /// Dates, converted without rounding.
+    Days,
+    /// Timestamps in so many ticks a second, converted as text is.
+    Timestamp(i64),
+    /// Durations and times of day in so many ticks a second; read as seconds.
+    Duration(i64),
     /// Images as PNG or JPEG, which are given this size.
-    Image(ImageSize),
+    Image(ImageSpec),
 }
 
 impl Kind {
@@ -53,6 +61,19 @@ impl Kind {
         }
     }
 
+    /// The same, with values that do not depend on the writer's unit.
+    pub(crate) fn in_seconds(self, column: &ColumnDescriptor, duration: Option<i64>) -> Self {
+        match (self, column.logical_type_ref(), column.converted_type()) {
+            (Kind::Date(..1.0), ..) => Kind::Days,
+            (Kind::Date(ticks), ..) => Kind::Timestamp(ticks as i64),
+            (_, Some(LogicalType::Time(time)), _) => Kind::Duration(ticks(&time.unit)),
+            (_, _, ConvertedType::TIME_MILLIS) => Kind::Duration(1_000),
+            (_, _, ConvertedType::TIME_MICROS) => Kind::Duration(1_000_000),
+            (Kind::Number(1.0), ..) => duration.map_or(self, Kind::Duration),
+            _ => self,
+        }
+    }
+
     /// What its cells are.
     pub(crate) fn form(self) -> Form {
         match self {
@@ -61,7 +82,10 @@ impl Kind {
             Kind::Number(_) | Kind::Unsigned | Kind::Half => Form::Number,
             Kind::Date(units) if units < 1.0 => Form::Day,
             Kind::Date(_) => Form::Date,
-            Kind::Image(size) => Form::Image(size),
+            Kind::Image(spec) => Form::Image(spec.size),
+            Kind::Days => Form::Day,
+            Kind::Timestamp(_) => Form::Date,
+            Kind::Duration(_) => Form::Number,
         }
     }
 
@@ -69,6 +93,8 @@ impl Kind {
         match self {
             Kind::Unsigned => unsigned as f64,
             Kind::Number(divisor) | Kind::Date(divisor) => number as f64 / divisor,
+            Kind::Days => number as f64 * SECONDS_A_DAY,
+            Kind::Timestamp(ticks) | Kind::Duration(ticks) => seconds_of(number, ticks),
             _ => number as f64,
         }
     }
@@ -87,16 +113,20 @@ fn whole(column: &ColumnDescriptor) -> Kind {
     const DAY: f64 = 1.0 / SECONDS_A_DAY;
     match (column.logical_type_ref(), column.converted_type()) {
         (Some(LogicalType::Date), _) | (None, ConvertedType::DATE) => Kind::Date(DAY),
-        (Some(LogicalType::Timestamp(timestamp)), _) => Kind::Date(match timestamp.unit {
-            TimeUnit::MILLIS => 1e3,
-            TimeUnit::MICROS => 1e6,
-            TimeUnit::NANOS => 1e9,
-        }),
+        (Some(LogicalType::Timestamp(timestamp)), _) => Kind::Date(ticks(&timestamp.unit) as f64),
         (None, ConvertedType::TIMESTAMP_MILLIS) => Kind::Date(1e3),
         (None, ConvertedType::TIMESTAMP_MICROS) => Kind::Date(1e6),
         (Some(LogicalType::Integer(integer)), _) if !integer.is_signed => Kind::Unsigned,
         (None, ConvertedType::UINT_32 | ConvertedType::UINT_64) => Kind::Unsigned,
         _ => decimal(column).unwrap_or(Kind::Number(1.0)),
+    }
+}
+
+fn ticks(unit: &TimeUnit) -> i64 {
+    match unit {
+        TimeUnit::MILLIS => 1_000,
+        TimeUnit::MICROS => 1_000_000,
+        TimeUnit::NANOS => 1_000_000_000,
     }
 }
 
@@ -133,7 +163,7 @@ pub(crate) enum Read {
     /// Its cells.
     Cells(Cells),
     /// Images that are still to be decoded; nothing where there is none.
-    Images(Vec<ByteArray>, ImageSize),
+    Images(Vec<ByteArray>, ImageSpec),
 }
 
 /// An open column.

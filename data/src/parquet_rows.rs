@@ -1,6 +1,7 @@
 //! The rows of a Parquet file, read through the columns of one row group after the other. Lists
 //! and maps have no place in a table and are left out.
 
+use crate::arrow_durations;
 use crate::chunk_rows::chunk_rows;
 use crate::data_file::DataFile;
 use crate::error::DataError;
@@ -9,7 +10,8 @@ use crate::heads;
 use crate::input;
 use crate::parquet_column::{Column, Kind, Read};
 use crate::parquet_images::{self, BYTES, is_file_name};
-use crate::rows::{Chunk, ColumnHead, ImageSize, PlaceUnit, Places, Rows};
+use crate::rows::{Chunk, ColumnHead, PlaceUnit, Places, Rows};
+use crate::survey::Survey;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader, SerializedFileReader};
@@ -47,12 +49,14 @@ impl ParquetRows {
     /// Not a whole Parquet file, or no column that can stand in a table.
     pub(crate) fn open(
         file: &DataFile,
-        images: &[(String, ImageSize)],
+        images: &[(String, Survey)],
         pixels: bool,
+        legacy: bool,
     ) -> Result<Self, DataError> {
         let path = file.name.clone();
         let file = open_file(file)?;
         let columns = file.metadata().file_metadata().schema_descr().columns();
+        let durations = arrow_durations::of(file.metadata().file_metadata()).unwrap_or_default();
         let (mut kinds, mut names, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
         for (number, column) in columns.iter().enumerate() {
             let name = column.path().string();
@@ -63,7 +67,12 @@ impl ParquetRows {
                 }
                 Err(reason) => left_out.push(format!("{name} ({reason})")),
                 Ok(kind) => {
-                    let kind = image.map_or(kind, |(_, size)| Kind::Image(*size));
+                    let kind = if legacy {
+                        kind
+                    } else {
+                        kind.in_seconds(column, durations.get(&name).copied())
+                    };
+                    let kind = image.map_or(kind, |(_, survey)| Kind::Image(survey.spec));
                     kinds.push((number, kind));
                     let short = name.strip_suffix(BYTES).filter(|_| image.is_some());
                     names.push((short.unwrap_or(&name).to_owned(), kind.form()));
@@ -155,7 +164,8 @@ pub(crate) fn open_file(file: &DataFile) -> Result<SerializedFileReader<File>, D
     match unknown_packing(&file) {
         None => Ok(file),
         Some(kind) => {
-            let (path, expected) = (path.to_string(), "one packed with Snappy, Zstandard or gzip");
+            let (path, expected) =
+                (path.to_string(), "one packed with Snappy, Zstandard, gzip, LZ4 or Brotli");
             Err(DataError::Foreign { path, kind, expected })
         }
     }
@@ -164,8 +174,6 @@ pub(crate) fn open_file(file: &DataFile) -> Result<SerializedFileReader<File>, D
 fn unknown_packing(file: &SerializedFileReader<File>) -> Option<&'static str> {
     let columns = file.metadata().row_groups().iter().flat_map(|group| group.columns());
     columns.into_iter().find_map(|column| match column.compression() {
-        Compression::LZ4 | Compression::LZ4_RAW => Some("a Parquet file packed with LZ4"),
-        Compression::BROTLI(_) => Some("a Parquet file packed with Brotli"),
         Compression::LZO => Some("a Parquet file packed with LZO"),
         _ => None,
     })

@@ -66,9 +66,11 @@ fn file(groups: usize, packing: Compression) -> Vec<u8> {
 fn kept_columns_are_as_in_the_file() {
     let folder = Folder::with(&[("t.parquet", &file(1, Compression::SNAPPY))]);
     let transform = Transform {
+        tone: None,
         version: VERSION,
         notation: Notation::default(),
         columns: vec![Column {
+            spelling: Default::default(),
             name: "number".to_owned(),
             place: 7,
             becomes: Becomes::Unused { why: String::new() },
@@ -141,11 +143,9 @@ fn files_are_read_however_they_are_packed() {
 
 /// Written by pyarrow 26 with `compression="lz4"`: one row of one column.
 #[test]
-fn a_packing_that_is_not_read_is_named() {
+fn lz4_is_read() {
     let folder = Folder::with(&[("t.parquet", include_bytes!("../tests/lz4.parquet"))]);
-    let expected = "t.parquet: is a Parquet file packed with LZ4, \
-                    expected one packed with Snappy, Zstandard or gzip";
-    assert_eq!(folder.mistake("t.parquet"), expected);
+    assert_eq!(folder.read("t.parquet").unwrap().rows, [["1"]]);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn images_in_cells_are_read_as_hugging_face_stores_them() {
     let mut bytes = Vec::new();
     let mut writer = SerializedFileWriter::new(&mut bytes, schema, Arc::default()).unwrap();
     let mut group = writer.next_row_group().unwrap();
-    let images: [ByteArray; 2] = [png(2, 1, &[7]).into(), png(1, 1, &[8, 8, 8]).into()];
+    let images: [ByteArray; 2] = [png(2, 1, &[7]).into(), png(1, 1, &[8]).into()];
     let mut column = group.next_column().unwrap().unwrap();
     column.typed::<ByteArrayType>().write_batch(&images, Some(&[2, 2]), None).unwrap();
     column.close().unwrap();

@@ -2,12 +2,12 @@
 //! then those of files that are held back. Columns are found by name, so files may order them
 //! differently.
 
-use crate::cell::{Cell, Notation, other_mark};
+use crate::cell::number::{self, other_mark};
 use crate::column_ref::listed;
 use crate::error::DataError;
 use crate::files::Files;
+use crate::heads::Index;
 use crate::rows::{Cells, Chunk, ColumnHead, Form, Texts};
-use crate::seen::meaning;
 use crate::transform::moment_as_text;
 use std::sync::{Arc, OnceLock};
 
@@ -31,8 +31,8 @@ pub(crate) struct Part {
     pub(crate) files: Files,
     /// `None` where the rows are still to be split.
     pub(crate) side: Option<Side>,
-    /// Their decimal mark, if they show one.
-    pub(crate) decimal: Option<char>,
+    /// The decimal mark of each column, if the files show one.
+    pub(crate) marks: Vec<Option<char>>,
 }
 
 /// The files of a data set.
@@ -40,8 +40,8 @@ pub(crate) struct Part {
 pub(crate) struct AllRows {
     /// The data itself comes first.
     parts: Vec<Part>,
-    /// The decimal mark of the data itself, as far as it is known.
-    pub(crate) decimal: char,
+    /// The decimal mark of each column of the data itself.
+    pub(crate) marks: Vec<char>,
     tell: Tell,
     /// How many rows the first pass found.
     count: Arc<OnceLock<usize>>,
@@ -49,11 +49,11 @@ pub(crate) struct AllRows {
 
 impl AllRows {
     /// The rows of `data`, and those of files that are held back.
-    pub(crate) fn new(data: Files, held_back: Vec<Part>, decimal: char, tell: Tell) -> Self {
-        let data = Part { files: data, side: None, decimal: None };
+    pub(crate) fn new(data: Files, held_back: Vec<Part>, tell: Tell) -> Self {
+        let data = Part { files: data, side: None, marks: Vec::new() };
         Self {
             parts: std::iter::once(data).chain(held_back).collect(),
-            decimal,
+            marks: Vec::new(),
             tell,
             count: Arc::default(),
         }
@@ -70,9 +70,13 @@ impl AllRows {
         others.filter(|files| files.is_copy_of(self.data())).map(Files::name).collect()
     }
 
-    /// The columns, as the data itself has them.
-    pub(crate) fn heads(&self) -> Result<Vec<ColumnHead>, DataError> {
-        Ok(self.parts[0].files.open(false)?.heads().to_vec())
+    /// The data itself, then the held-out files.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &Files> {
+        self.parts.iter().map(|part| &part.files)
+    }
+
+    pub(crate) fn files_of(&self, side: Option<Side>) -> &Files {
+        self.parts.iter().find(|part| part.side == side).map_or(self.data(), |part| &part.files)
     }
 
     /// Goes through all rows. `each` is told the number of a chunk's first row, counted through all
@@ -82,21 +86,21 @@ impl AllRows {
         pixels: bool,
         mut each: impl FnMut(usize, Option<Side>, &Chunk) -> Result<(), DataError>,
     ) -> Result<usize, DataError> {
-        let (mut first, heads) = (0, self.heads()?);
-        for Part { files, side, decimal } in &self.parts {
-            let other = decimal.filter(|decimal| *decimal != self.decimal);
+        let (mut first, heads) = (0, self.data().heads());
+        for Part { files, side, marks } in &self.parts {
             let mut rows = files.open(pixels)?;
             let order = match side {
                 None => None,
-                Some(_) => Some(places_of(&heads, rows.heads(), files)?),
+                Some(_) => Some(places_of(heads, rows.heads(), files)?),
             };
             while let Some(mut chunk) = rows.next()? {
                 if let Some(order) = &order {
                     let there = rows.heads();
-                    let cells = |(at, head): (&usize, &ColumnHead)| {
+                    let cells = |((at, head), mark): ((&usize, &ColumnHead), &char)| {
+                        let other = marks[*at].filter(|other| other != mark);
                         as_in_data(&chunk.columns[*at], there[*at].form, head.form, other)
                     };
-                    chunk.columns = order.iter().zip(&heads).map(cells).collect();
+                    chunk.columns = order.iter().zip(heads).zip(&self.marks).map(cells).collect();
                 }
                 let next = first + chunk.places.len();
                 if self.count.get().is_some_and(|count| next > *count) {
@@ -120,7 +124,8 @@ fn places_of(
     there: &[ColumnHead],
     files: &Files,
 ) -> Result<Vec<usize>, DataError> {
-    let place = |head: &ColumnHead| there.iter().position(|other| other.name == head.name);
+    let index = Index::new(there, heads.iter().map(|head| &*head.name));
+    let place = |head: &ColumnHead| index.find(&head.name);
     let missing: Vec<&str> =
         heads.iter().filter(|head| place(head).is_none()).map(|head| head.name.as_str()).collect();
     if missing.is_empty() {
@@ -143,9 +148,10 @@ fn as_in_data(cells: &Cells, form: Form, wanted: Form, decimal: Option<char>) ->
     let (Cells::Numbers(numbers), Form::Text) = (cells, wanted) else { return cells.clone() };
     let mut texts = Texts::default();
     for number in numbers {
-        match meaning(form, *number) {
-            Cell::Flag(flag) => texts.push(&flag.to_string()),
-            Cell::Date(moment) => texts.push(&moment_as_text(form, moment)),
+        match form {
+            Form::Flag | Form::Date | Form::Day if number.is_nan() => texts.push(""),
+            Form::Flag => texts.push(&(*number != 0.0).to_string()),
+            Form::Date | Form::Day => texts.push(&moment_as_text(form, *number)),
             // Numbers are read the same way wherever they stand.
             _ => return cells.clone(),
         }
@@ -155,11 +161,10 @@ fn as_in_data(cells: &Cells, form: Form, wanted: Form, decimal: Option<char>) ->
 
 /// Numbers with a comma for each point, and the other way round.
 fn with_other_marks(texts: &Texts, decimal: char) -> Cells {
-    let notation = Notation { decimal, ..Notation::default() };
     let swapped = |letter| if matches!(letter, '.' | ',') { other_mark(letter) } else { letter };
     let mut written = Texts::default();
     for text in texts.iter() {
-        match text.contains(['.', ',']) && matches!(notation.read(text), Cell::Number(_)) {
+        match text.contains(['.', ',']) && number::parse(text, decimal).is_some() {
             true => written.push(&text.chars().map(swapped).collect::<String>()),
             false => written.push(text),
         }

@@ -16,7 +16,7 @@ pub(crate) struct PathColumns {
 }
 
 /// `rows` of the file at `path`, with the columns that only its folders name.
-pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>) -> Box<dyn Rows> {
+pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>, legacy: bool) -> Box<dyn Rows> {
     let (mut heads, mut values) = (rows.heads().to_vec(), Vec::new());
     let folders = path.parent().into_iter().flat_map(Path::components);
     for folder in folders.filter_map(|folder| folder.as_os_str().to_str()) {
@@ -25,7 +25,12 @@ pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>) -> Box<dyn Rows> {
             && heads.iter().all(|head| head.name != name)
         {
             heads.push(ColumnHead { name: name.to_owned(), form: Form::Text });
-            values.push(if value == MISSING { String::new() } else { value.to_owned() });
+            let value = if legacy {
+                value.into()
+            } else {
+                percent_encoding::percent_decode_str(value).decode_utf8_lossy()
+            };
+            values.push(if value == MISSING { String::new() } else { value.into_owned() });
         }
     }
     match values.is_empty() {

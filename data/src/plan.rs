@@ -1,20 +1,23 @@
 //! What was understood of a data set, and what becomes of it. Made by two passes over the rows; the
 //! third one writes the partitions.
 
-use crate::cell::as_iso_day;
+use crate::cell::{Parser, as_iso_day, shortened};
 use crate::cut::{Cut, Parts};
 use crate::error::DataError;
 use crate::fit::{Fitted, fit};
-use crate::kind::{Decided, TaskSeen, decide, key};
+use crate::kind::{Decided, decide, key};
 use crate::labels::{Labels, NO_LABEL};
 use crate::look::{Look, look};
 use crate::mistake::grouped;
 use crate::pass::Tell;
 use crate::problem::{Problem, Task};
-use crate::remarks::{alike, copies, gaps, repeated_times, short_years, unlearnt, unused_parts};
+use crate::remarks::{
+    alike, blank_images, copies, gaps, of_reading, repeated_times, unlearnt, unused_parts,
+};
 use crate::rows::Form;
 use crate::spec::{DataSpec, HeldBack, TaskKind};
 use crate::split::Split;
+use crate::task::TaskSeen;
 use crate::transform::{Becomes, Column, Transform};
 use crate::unlabelled::text_of;
 use std::path::Path;
@@ -58,7 +61,10 @@ impl DataSpec {
     pub fn plan(&self, tell: Tell) -> Result<DataPlan, DataError> {
         self.check_shares()?;
         let mut look = look(self, tell)?;
-        let Decided { kinds, task: TaskSeen { task, why }, mut remarks } = decide(self, &look)?;
+        let Decided { kinds, task: TaskSeen { task, why }, mut remarks } = match &self.stored {
+            Some(stored) => decided_before(stored, &look)?,
+            None => decide(self, &look)?,
+        };
         let (task, classes) = match task {
             TaskKind::Classification => {
                 let (mut labels, mut classes) = look.notes.labels.take_classes();
@@ -73,7 +79,14 @@ impl DataSpec {
             }
         };
         let split = Split::new(self, &look.notes, classes.as_deref())?;
-        let fitted = fit(self, &look, &kinds, &split, classes.as_deref())?;
+        let fitted = match self.stored.as_deref() {
+            Some((problem, transform)) => Fitted {
+                transform: transform.clone(),
+                target_scaling: problem.target_scaling,
+                giveaways: Vec::new(),
+            },
+            None => fit(self, &look, &kinds, &split, classes.as_deref())?,
+        };
         let Fitted { transform, target_scaling, giveaways } = fitted;
         remarks.extend(giveaways.iter().map(|name| {
             format!(
@@ -86,18 +99,11 @@ impl DataSpec {
             remarks.extend(unlearnt(labels, classes, &split));
             remarks.extend(alike(labels));
         }
-        remarks.extend(look.rows.data().left_out().iter().map(|what| format!("left out: {what}")));
-        remarks.extend(look.open_marks.as_ref().map(|name| {
-            format!(
-                "nothing tells whether the mark in numbers such as 1.234 in column {name} parts \
-                 decimals or thousands: they are read as decimals; data.decimal = \",\" reads 1234"
-            )
-        }));
+        remarks.extend(of_reading(&look));
         remarks.extend(unused_parts(self, &look));
         remarks.extend(copies(&look));
-        remarks.extend(look.notes.suspects.warnings());
         remarks.extend(gaps(self, &look));
-        remarks.extend(short_years(self, &look));
+        remarks.extend(blank_images(&transform));
         remarks.extend(repeated_times(self, &look));
         let inputs = transform.inputs();
         if inputs.width().is_empty() {
@@ -114,6 +120,34 @@ impl DataSpec {
         let source = format!("{}: {files}", files.name());
         Ok(DataPlan { look, split, classes, problem, transform, why, source, remarks })
     }
+}
+
+/// The task of a stored study, if the data still has its columns.
+fn decided_before(
+    (problem, transform): &(Problem, Transform),
+    look: &Look,
+) -> Result<Decided, DataError> {
+    let target = &look.columns[look.roles.target];
+    let (task, has_targets) = match problem.task {
+        Task::Classification { .. } => {
+            (TaskKind::Classification, look.notes.labels.len().is_some())
+        }
+        Task::Regression | Task::Own => (TaskKind::Regression, target.texts == 0),
+    };
+    let is_there = |column: &Column| {
+        look.columns.get(column.place).is_some_and(|seen| {
+            let is_image = matches!(seen.head.form, Form::Image(_));
+            seen.head.name == column.name
+                && (is_image || !matches!(column.becomes, Becomes::Image { .. }))
+        })
+    };
+    let width = transform.columns.len() + usize::from(transform.horizon == 0);
+    if !has_targets || look.columns.len() != width || !transform.columns.iter().all(is_there) {
+        let problem = "the data has changed since the study began".to_owned();
+        return Err(DataError::Key { key: "path", problem });
+    }
+    let task = TaskSeen { task, why: "as in the stored study".to_owned() };
+    Ok(Decided { kinds: Vec::new(), task, remarks: Vec::new() })
 }
 
 /// Makes one of two classes the last.
@@ -185,7 +219,9 @@ impl DataPlan {
     /// All columns in the order of the file.
     pub fn columns(&self) -> Vec<ColumnSummary> {
         let summary = |(at, seen): (usize, &crate::seen::Seen)| {
-            let column = self.transform.columns.iter().find(|column| column.place == at);
+            let columns = &self.transform.columns;
+            let column =
+                columns.binary_search_by_key(&at, |it| it.place).ok().map(|it| &columns[it]);
             let becomes = match column {
                 _ if at == self.look.roles.target => self.target_becomes(column),
                 Some(column) => becomes(&column.becomes),
@@ -193,7 +229,7 @@ impl DataPlan {
             };
             ColumnSummary {
                 name: seen.head.name.clone(),
-                holds: holds(seen),
+                holds: holds(seen, &self.look.parsers[at]),
                 missing: seen.missing,
                 becomes,
             }
@@ -238,7 +274,7 @@ fn shown(number: f64) -> String {
 }
 
 /// What the cells of a column look like.
-fn holds(seen: &crate::seen::Seen) -> String {
+fn holds(seen: &crate::seen::Seen, parser: &Parser) -> String {
     use crate::rows::Form;
     let range = || match seen.is_whole {
         true => format!("whole numbers from {} to {}", shown(seen.low), shown(seen.high)),
@@ -247,17 +283,32 @@ fn holds(seen: &crate::seen::Seen) -> String {
     match seen.head.form {
         Form::Image(size) => format!("images of {size}"),
         _ if seen.filled() == 0 => "nothing".to_owned(),
-        _ if seen.holds_codes() => format!("codes, such as {:?}", seen.first_texts[0].cell),
+        _ if seen.holds_codes() => {
+            format!("codes, such as {:?}", shortened(&seen.first_texts.cells[0].cell))
+        }
+        _ if 2 * seen.dates > seen.filled() || parser.spelling.time_unit.is_some() => {
+            dates(seen, parser)
+        }
         _ if 2 * seen.numbers > seen.filled() => range(),
         _ if 2 * seen.flags > seen.filled() => "true or false".to_owned(),
-        _ if 2 * seen.dates > seen.filled() => {
-            format!("dates from {} to {}", as_iso_day(seen.low), as_iso_day(seen.high))
-        }
-        _ => match seen.first_texts.first() {
-            Some(first) => format!("words, such as {:?}", first.cell),
+        _ => match seen.first_texts.cells.first() {
+            Some(first) => format!("words, such as {:?}", shortened(&first.cell)),
             None => "numbers, dates and others".to_owned(),
         },
     }
+}
+
+/// The range of a date column, and the format that was read.
+fn dates(seen: &crate::seen::Seen, parser: &Parser) -> String {
+    let unit = parser.spelling.time_unit;
+    let [low, high] =
+        [seen.low, seen.high].map(|it| unit.and_then(|unit| unit.time(it)).unwrap_or(f64::NAN));
+    let [from, to] = [seen.times[0].min(low), seen.times[1].max(high)].map(as_iso_day);
+    let format = seen
+        .date_evidence
+        .format(parser.spelling.date_order)
+        .or(unit.map(|it| it.name().to_owned()));
+    format!("dates from {from} to {to}{}", format.map(|it| format!(" ({it})")).unwrap_or_default())
 }
 
 /// What becomes of a column, in a few words.

@@ -105,12 +105,12 @@ fn all_cells_that_do_not_fit_are_told_at_once() {
     assert_eq!(
         told,
         "column a holds numbers, except in 2 cells of 100\n  \
-         for example t.csv:7 (\"oops\"), t.csv:11 (\"oops\")\n  \
-         mend them, or count them as missing (add \"oops\" to data.missing), or take all cells for \
-         words (data.kinds = { a = \"category\" })\n\
+         for example t.csv:7 (\"oops\")\n  \
+         correct them, or count them as missing (add \"oops\" to data.missing), or treat the column as \
+         categorical (data.kinds = { a = \"category\" })\n\
          column b holds numbers, except in 1 cell of 100\n  for example t.csv:9 (\"1x\")\n  \
-         mend them, or count them as missing (add \"1x\" to data.missing), or take all cells for \
-         words (data.kinds = { b = \"category\" })"
+         correct them, or count them as missing (add \"1x\" to data.missing), or treat the column as \
+         categorical (data.kinds = { b = \"category\" })"
     );
     let (mended, _folder) = plan_of(&text, |spec| {
         spec.missing = Some(vec!["oops".to_owned(), "1x".to_owned()]);
@@ -274,7 +274,7 @@ fn numbers_among_which_are_many_words_are_remarked() {
     let cell = |row: usize| if row.is_multiple_of(8) { "low".to_owned() } else { row.to_string() };
     let text = table("a,y", 96, |row| format!("{},{}", cell(row), row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
-    assert!(plan.unwrap().remarks[0].contains("data.missing = [\"low\"]"));
+    assert!(plan.unwrap().remarks[0].contains("add \"low\" to data.missing"));
 }
 
 #[test]

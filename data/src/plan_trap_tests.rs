@@ -40,7 +40,7 @@ fn numbers_that_can_be_read_in_two_ways_are_remarked() {
     let text = table("a;y", 90, |row| format!("{}.{:03};{}", 1 + row % 9, 100 + row * 7, row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert!(plan.remarks[0].ends_with("data.decimal = \",\" reads 1234"));
+    assert!(plan.remarks[0].ends_with("set data.decimal = \",\""));
     let (other, _folder) = plan_of(&text, |spec| spec.decimal = Some(','));
     let other = other.unwrap();
     assert_eq!(other.remarks, [""; 0]);
@@ -90,7 +90,10 @@ fn what_is_said_of_some_dates_leaves_the_others_as_they_are() {
         format!("{day:02}/{month:02}/2021,{paid},2021/{month:02}/{:02},{}", 1 + row % 28, row % 2)
     });
     let (plan, _folder) = plan_of(&text, |_| ());
-    assert!(becomes(&plan.unwrap(), "ordered").contains("data.dates says which"));
+    assert!(
+        becomes(&plan.unwrap(), "ordered")
+            .ends_with("set data.dates = \"%d/%m/%Y\" or \"%m/%d/%Y\"")
+    );
     let (plan, _folder) = plan_of(&text, |spec| spec.dates = vec!["%d/%m/%Y".to_owned()]);
     let plan = plan.unwrap();
     for column in ["ordered", "paid", "shipped"] {
@@ -173,7 +176,7 @@ fn keys_that_no_row_has_are_refused() {
     let text = table("age,y", 90, |row| format!("{},{}", row % 7, row % 2));
     let (plan, folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    let told = read(&plan, folder.path(), "new.jsonl", "{\"Age\":3}\n").unwrap_err().to_string();
+    let told = read(&plan, folder.path(), "new.jsonl", "{\"years\":3}\n").unwrap_err().to_string();
     assert!(told.ends_with("learns from; null stands for a missing value"), "{told}");
     assert!(read(&plan, folder.path(), "new.jsonl", "{\"age\":3}\n{}\n").is_ok());
 }
@@ -230,13 +233,14 @@ fn labels_that_differ_by_a_capital_letter_and_copies_of_the_data_are_remarked() 
 }
 
 #[test]
-fn two_columns_do_not_read_the_same_day_in_two_ways() {
+fn each_column_has_its_own_order_of_day_and_month() {
     let text = table("here,there,y", 100, |row| {
         let (day, month) = (1 + row % 28, 1 + row % 11);
         format!("{day:02}/{month:02}/2021,{month:02}/{day:02}/2021,{}", row % 2)
     });
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert!(becomes(&plan, "here").starts_with("a date"));
-    assert!(becomes(&plan, "there").ends_with("another column the other way round"));
+    let holds = |column: usize| plan.columns()[column].holds.clone();
+    assert_eq!(holds(0).replace("%d/%m", "%m/%d"), holds(1));
+    assert!(holds(1).ends_with("(%m/%d/%Y)"));
 }

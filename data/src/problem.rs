@@ -102,6 +102,11 @@ impl Problem {
         self.target_scaling.map_or(f64::from(answer), |scaling| scaling.restore(answer))
     }
 
+    /// Whether a stored target was 0 in the file. Restoring it leaves a rounding error.
+    pub fn is_zero(&self, target: f32) -> bool {
+        target == self.target_scaling.map_or(0.0, |scaling| scaling.scale(0.0))
+    }
+
     /// Number of outputs of the model: one a class, or one for a real number.
     pub fn outputs(&self) -> usize {
         match &self.task {

@@ -1,106 +1,130 @@
-//! Whether a text ends within quotes, and where those open. The CSV reader takes the end of the
-//! file for the closing quote, and all rows in between for one cell. Never looks at cells.
-//!
-//! Source: RFC 4180, section 2; where a file is none, what the reader makes of it: a quote opens
-//! only at the start of a cell, and text after a closing quote is plain.
+//! Follows the quotes of a text line by line, and rewrites to RFC 4180 what other writers do:
+//! backslash escapes (Spark, R), blanks before a quote, columns aligned by runs of spaces.
+
+use crate::dialect::Syntax;
 
 const QUOTE: u8 = b'"';
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Follows a text line by line.
 #[derive(Debug)]
 pub(crate) struct Quotes {
-    delimiter: u8,
-    place: Place,
-    /// The line of the quote that opened last.
-    opened: u64,
+    syntax: Syntax,
+    /// The line of the quote that the text is within.
+    pub(crate) open_since: Option<u64>,
+    /// Whether a quoted cell has spanned lines, or had text after its closing quote.
+    pub(crate) may_be_stray: bool,
+    rewritten: Vec<u8>,
 }
 
-/// Where the text is, between two of its bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum State {
     CellStart,
     Plain,
     Quoted,
-    /// After a quote within quotes: the closing one, or the first of two that stand for one.
+    /// After the closing quote, or after the first of two that stand for one.
     AfterQuote,
 }
 
+/// How well a line reads; less is better.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Outcome {
+    is_malformed: bool,
+    open_since: Option<u64>,
+}
+
 impl Quotes {
-    /// Before the first line; `delimiter` stands between cells.
-    pub(crate) fn new(delimiter: u8) -> Self {
-        Self { delimiter, place: Place::CellStart, opened: 0 }
+    pub(crate) fn new(syntax: Syntax) -> Self {
+        Self { syntax, open_since: None, may_be_stray: false, rewritten: Vec::new() }
     }
 
-    /// Goes on by a whole line, which ends in `\n` and is number `number`.
-    pub(crate) fn follow(&mut self, line: &[u8], number: u64) {
-        // Most lines have no quote: they leave open what is open.
-        if !line.contains(&QUOTE) {
+    /// Takes the next line, without its end. A backslash escapes only if the line reads better for it.
+    pub(crate) fn follow(&mut self, line: &mut Vec<u8>, number: u64) {
+        let has_quotes = self.syntax.quoting && memchr::memchr(QUOTE, line).is_some();
+        if !has_quotes && !self.syntax.aligned {
             return;
         }
-        // The reader skips the mark of a file in UTF-8, and a quote after it opens a cell.
-        let text = line.strip_prefix(BYTE_ORDER_MARK).filter(|_| number == 1).unwrap_or(line);
-        for byte in text {
-            let next = self.after(*byte);
-            if next == Place::Quoted && self.place == Place::CellStart {
-                self.opened = number;
+        let may_escape = !self.syntax.legacy && memchr::memchr(b'\\', line).is_some();
+        let escapes =
+            may_escape && self.rewrite(line, number, true) < self.rewrite(line, number, false);
+        let outcome = self.rewrite(line, number, escapes);
+        self.open_since = outcome.open_since;
+        self.may_be_stray |= outcome.is_malformed || outcome.open_since.is_some();
+        std::mem::swap(line, &mut self.rewritten);
+    }
+
+    fn rewrite(&mut self, line: &[u8], number: u64, escapes: bool) -> Outcome {
+        let Syntax { delimiter, quoting, aligned, legacy } = self.syntax;
+        let out = &mut self.rewritten;
+        out.clear();
+        let mut state = if self.open_since.is_some() { State::Quoted } else { State::CellStart };
+        let (mut opened, mut is_malformed) = (self.open_since, false);
+        let mut bytes =
+            if aligned { line.trim_ascii_end() } else { line }.iter().copied().peekable();
+        while let Some(mut byte) = bytes.next() {
+            if aligned && byte == b'\t' && state != State::Quoted {
+                byte = delimiter;
             }
-            self.place = next;
+            state = match (state, byte) {
+                (State::Quoted, QUOTE) => State::AfterQuote,
+                (State::Quoted, b'\\') if escapes => {
+                    if bytes.next_if(|next| matches!(*next, QUOTE | b'\\')) == Some(QUOTE) {
+                        byte = QUOTE;
+                        out.push(QUOTE);
+                    }
+                    State::Quoted
+                }
+                (State::Quoted, _) | (State::AfterQuote, QUOTE) => State::Quoted,
+                (State::CellStart, b' ') if aligned || delimiter != b' ' && !legacy => continue,
+                (State::CellStart, QUOTE) if quoting => {
+                    opened = Some(number);
+                    State::Quoted
+                }
+                _ if byte == delimiter => State::CellStart,
+                _ => {
+                    is_malformed |= state == State::AfterQuote || byte == QUOTE;
+                    State::Plain
+                }
+            };
+            out.push(byte);
         }
-    }
-
-    fn after(&self, byte: u8) -> Place {
-        let ends_cell = byte == self.delimiter || byte == b'\n';
-        match (self.place, byte) {
-            (Place::CellStart | Place::AfterQuote, QUOTE) => Place::Quoted,
-            (Place::Quoted, QUOTE) => Place::AfterQuote,
-            (Place::Quoted, _) => Place::Quoted,
-            _ if ends_cell => Place::CellStart,
-            _ => Place::Plain,
-        }
-    }
-
-    /// The line where the quotes open that the text is within.
-    pub(crate) fn open_since(&self) -> Option<u64> {
-        (self.place == Place::Quoted).then_some(self.opened)
+        Outcome { is_malformed, open_since: opened.filter(|_| state == State::Quoted) }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
 
-    fn open_since(text: &str) -> Option<u64> {
-        let mut quotes = Quotes::new(b',');
-        for (number, line) in (1..).zip(text.split_inclusive('\n')) {
-            quotes.follow(line.as_bytes(), number);
+    fn follow(text: &str) -> (String, Option<u64>) {
+        let (mut quotes, mut lines) = (Quotes::new(Syntax::CSV), Vec::new());
+        for (line, number) in text.lines().zip(1..) {
+            let mut line = line.as_bytes().to_vec();
+            quotes.follow(&mut line, number);
+            lines.push(String::from_utf8(line).unwrap());
         }
-        quotes.open_since()
+        (lines.join("\n"), quotes.open_since)
     }
 
     #[test]
-    fn a_quote_is_open_from_its_line_until_it_closes() {
-        assert_eq!(open_since("a,b\n1,\"x\n2,y\n3,z\n"), Some(2));
-        assert_eq!(open_since("a,b\n1,\"x\n2,y\"\n3,z\n"), None);
-        assert_eq!(open_since("\"a\n\",\"b\"\"\n"), Some(2), "two quotes stand for one");
-        assert_eq!(open_since("\u{feff}\"a,\"\n"), None, "a quote after a byte order mark");
-        assert_eq!(open_since("5\" wide,1\n"), None, "a quote within a plain cell");
-        assert_eq!(open_since("\"x\" y \"z\n1,2\n"), None, "plain text after a closed quote");
+    fn a_quote_opens_only_at_the_start_of_a_cell() {
+        for (text, open) in [
+            ("5\" nail,a", None),
+            ("\"a\nb\",c", None),
+            ("\"a\"\"\nb", Some(1)),
+            ("\"a\nb\",\"c\nd", Some(2)),
+        ] {
+            assert_eq!(follow(text), (text.to_owned(), open));
+        }
     }
 
-    proptest! {
-        #[test]
-        fn it_agrees_with_the_reader(text in "[a\",\n]{0,24}") {
-            // A line at the end is a record of its own only if no quote swallows it.
-            let probed = format!("{text}\nend\n");
-            let mut reader = csv::ReaderBuilder::new()
-                .has_headers(false)
-                .flexible(true)
-                .from_reader(probed.as_bytes());
-            let last = reader.records().last().expect("one record at least").unwrap();
-            let swallowed = last != vec!["end"];
-            prop_assert_eq!(open_since(&probed).is_some(), swallowed, "{:?}", probed);
+    #[test]
+    fn a_backslash_escapes_only_where_rfc_4180_fails() {
+        for (text, meant) in [
+            (r#"1,"a \"b\", c",2"#, r#"1,"a ""b"", c",2"#),
+            (r#""5\"",2"#, r#""5""",2"#),
+            (r#""C:\dir\",2,"x""#, r#""C:\dir\",2,"x""#),
+            (r#"1, "a, b""#, r#"1,"a, b""#),
+        ] {
+            assert_eq!(follow(text), (meant.to_owned(), None));
         }
     }
 }

@@ -2,6 +2,7 @@
 //! Knows quoting and delimiters, never what a cell means.
 
 use crate::data_file::DataFile;
+use crate::dialect::Syntax;
 use crate::error::DataError;
 use crate::input::{Input, Packing, read_error};
 use crate::lines::{LINE_BYTES_MAX, LineError, Lines};
@@ -9,70 +10,72 @@ use csv::StringRecord;
 use std::io::{self, BufRead};
 use std::sync::Arc;
 
-/// An open CSV file and its current record.
+/// An open CSV file.
 pub(crate) struct Records {
     path: Arc<str>,
     packing: Packing,
     reader: csv::Reader<Lines<Box<dyn BufRead>>>,
-    record: StringRecord,
-    /// Whether a record was found.
     has_begun: bool,
+    /// Lines of the form `# text` above the first record.
+    pub(crate) comments: u64,
+    splits_at_blanks: bool,
 }
 
 impl Records {
-    /// Opens `file`; there is no record until [`Records::advance`].
-    pub(crate) fn open(file: &DataFile, delimiter: u8) -> Result<Self, DataError> {
+    pub(crate) fn open(file: &DataFile, syntax: Syntax) -> Result<Self, DataError> {
         let Input { packing, bytes } = Input::open(file)?;
         let reader = csv::ReaderBuilder::new()
             .has_headers(false)
             .flexible(true)
-            .delimiter(delimiter)
-            .from_reader(Lines::new(bytes, delimiter));
+            .delimiter(syntax.delimiter)
+            .quoting(syntax.quoting)
+            .from_reader(Lines::new(bytes, syntax));
         Ok(Self {
             path: file.name.clone(),
             packing,
             reader,
-            record: StringRecord::new(),
             has_begun: false,
+            comments: 0,
+            splits_at_blanks: syntax.delimiter == b' ',
         })
     }
 
-    /// Moves to the next record, skipping blank lines and what stands before the table; `false` at
-    /// the end.
-    pub(crate) fn advance(&mut self) -> Result<bool, DataError> {
-        loop {
-            let found = self.reader.read_record(&mut self.record);
-            let found = found.map_err(|error| self.explain(error))?;
-            if !found || self.has_begun || !self.is_remark() {
+    /// Reads the next record; `false` at the end. Skips blank lines and, at the start, comments and
+    /// Excel's `sep=;`.
+    pub(crate) fn read(&mut self, record: &mut StringRecord) -> Result<bool, DataError> {
+        while self.reader.read_record(record).map_err(|error| self.explain(error))? {
+            if self.has_begun {
+                return Ok(true);
+            }
+            if record[0].starts_with('#') && record.len() == 1 {
+                self.comments += 1;
+            } else if !record[0].to_ascii_lowercase().starts_with("sep=")
+                || record.iter().skip(1).any(|it| !it.is_empty())
+            {
+                // NumPy writes its header as `# a b c`.
+                if self.splits_at_blanks && &record[0] == "#" {
+                    *record = record.iter().skip(1).collect();
+                }
                 self.has_begun = true;
-                return Ok(found);
+                return Ok(true);
             }
         }
+        Ok(false)
     }
 
-    /// Whether the record is no row: `sep=;`, as Excel writes it, or a line of words after a `#`.
-    fn is_remark(&self) -> bool {
-        let mut cells = self.record.iter();
-        let first = cells.next().unwrap_or_default();
-        first.starts_with('#') && self.record.len() == 1
-            || first.to_ascii_lowercase().starts_with("sep=") && cells.all(str::is_empty)
+    /// The line on which the last record ended, from 1.
+    pub(crate) fn last_line(&self) -> u64 {
+        self.reader.position().line().saturating_sub(1).max(1)
     }
 
-    /// The current record.
-    pub(crate) fn record(&self) -> &StringRecord {
-        &self.record
+    /// The line on which it started. The reader's own start of a record lies before any blank lines.
+    pub(crate) fn line_of(&self, record: &StringRecord) -> u64 {
+        let breaks = memchr::memchr_iter(b'\n', record.as_slice().as_bytes()).count();
+        self.last_line().saturating_sub(breaks as u64).max(1)
     }
 
-    /// The path, for messages.
-    pub(crate) fn path(&self) -> &Arc<str> {
-        &self.path
-    }
-
-    /// The line where the current record starts, from 1. Counted back from its end, because the
-    /// reader's own start of a record lies before any blank lines.
-    pub(crate) fn line(&self) -> u64 {
-        let breaks = self.record.as_slice().bytes().filter(|byte| *byte == b'\n').count();
-        self.reader.position().line().saturating_sub(1 + breaks as u64).max(1)
+    pub(crate) fn has_stray_quotes(&self) -> bool {
+        self.reader.get_ref().quotes.may_be_stray
     }
 
     fn explain(&self, error: csv::Error) -> DataError {
@@ -82,7 +85,6 @@ impl Records {
             other => io::Error::other(format!("{other:?}")),
         };
         match source.get_ref().and_then(|inner| inner.downcast_ref::<LineError>()) {
-            Some(LineError::NotUtf8(line)) => DataError::NotUtf8 { path, line: *line },
             Some(LineError::OpenQuote(line)) => DataError::OpenQuote { path, line: *line },
             Some(LineError::TooLong(line)) => {
                 DataError::LongLine { path, line: *line, limit: LINE_BYTES_MAX }

@@ -5,9 +5,13 @@ use crate::look::Look;
 use crate::mistake::{counted, grouped};
 use crate::spec::{DataSpec, HeldBack};
 use crate::split::Split;
+use crate::transform::Transform;
 
-/// A step this many times the median is a gap. Weekends and most holidays are shorter.
-const GAP: f64 = 5.0;
+/// A step this many times the median is a gap. Months differ by less.
+const GAP: f64 = 1.5;
+
+/// The same where long steps are frequent: weekends and most holidays are shorter.
+const IRREGULAR_GAP: f64 = 5.0;
 
 /// Parts that lie beside the data, and that the study does not name.
 pub(crate) fn unused_parts(spec: &DataSpec, look: &Look) -> Option<String> {
@@ -60,10 +64,12 @@ pub(crate) fn unlearnt(labels: &[String], classes: &[u32], split: &Split) -> Opt
     })
 }
 
-/// Labels that only a capital letter tells apart.
+/// Labels that only case or a final `.0` tells apart.
 pub(crate) fn alike(labels: &[String]) -> Option<String> {
-    let mut lower: Vec<(String, &str)> =
-        labels.iter().map(|label| (label.to_lowercase(), &**label)).collect();
+    let mut lower: Vec<(String, &str)> = labels
+        .iter()
+        .map(|label| (label.strip_suffix(".0").unwrap_or(label).to_lowercase(), &**label))
+        .collect();
     lower.sort_unstable();
     let two = lower.windows(2).find(|two| two[0].0 == two[1].0)?;
     Some(format!(
@@ -92,22 +98,38 @@ pub(crate) fn gaps(spec: &DataSpec, look: &Look) -> Option<String> {
     let mut steps: Vec<_> = steps.filter(|step| length(step) > 0.0).collect();
     steps.sort_unstable_by(|a, b| length(a).total_cmp(&length(b)));
     let median = length(steps.get(steps.len() / 2)?);
-    let count = steps.iter().filter(|step| length(step) > GAP * median).count();
+    let longer = |factor: f64| steps.iter().filter(|step| length(step) > factor * median).count();
+    let factor = if 10 * longer(GAP) > steps.len() { IRREGULAR_GAP } else { GAP };
+    let count = longer(factor);
+    let has_dates = column.dates > 0 || look.parsers[look.roles.time?].spelling.time_unit.is_some();
     let [from, to] =
-        steps.last()?.map(|time| if column.dates > 0 { as_iso(time) } else { time.to_string() });
+        steps.last()?.map(|time| if has_dates { as_iso(time) } else { time.to_string() });
     (count > 0).then(|| format!(
-        "column {} has {} of over {GAP} median steps, the longest from {from} to {to}; windows span \
+        "column {} has {} of over {factor} median steps, the longest from {from} to {to}; windows span \
          gaps unless a data.group column separates the stretches",
         column.head.name, counted(count as u64, "gap", "gaps")
     ))
 }
 
-/// Inferred date formats whose year could be another field, or in another century.
-pub(crate) fn short_years(spec: &DataSpec, look: &Look) -> Option<String> {
-    let form =
-        look.notation.dates.iter().find(|it| it.contains("%y") && !spec.dates.contains(it))?;
-    Some(format!(
-        "dates are read as {form:?}, with years from 1970 to 2069; data.dates sets another order, and \
-         other years need four digits"
-    ))
+/// What the readers skipped or guessed, and rows that are probably not examples.
+pub(crate) fn of_reading(look: &Look) -> Vec<String> {
+    let skipped =
+        look.rows.files().flat_map(|it| it.left_out().iter().cloned().chain(it.skipped()));
+    let mut remarks: Vec<String> = skipped.map(|what| format!("left out: {what}")).collect();
+    remarks.extend(look.rows.files().flat_map(|it| it.warnings()));
+    remarks.extend(look.notes.suspects.warnings("set data.quoting = false"));
+    if look.columns[look.roles.target].ends_with_total() {
+        remarks.push(
+            "the last target is the sum of all others; delete the last row if it is a total"
+                .to_owned(),
+        );
+    }
+    remarks
+}
+
+/// Images that have one value in every pixel.
+pub(crate) fn blank_images(transform: &Transform) -> Option<String> {
+    let image =
+        transform.inputs().image.filter(|it| it.deviation == 1.0 && it.mean.fract() == 0.0)?;
+    Some(format!("the images have next to no contrast: their pixels are about {}", image.mean))
 }

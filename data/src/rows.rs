@@ -140,9 +140,18 @@ pub(crate) struct Texts {
 }
 
 impl Texts {
+    pub(crate) fn with_capacity(rows: usize) -> Self {
+        Self { all: String::with_capacity(8 * rows), ends: Vec::with_capacity(rows) }
+    }
+
     /// Appends a text without the white space around it.
+    #[inline]
     pub(crate) fn push(&mut self, text: &str) {
-        self.all.push_str(text.trim());
+        let is_trimmed = [text.bytes().next(), text.bytes().next_back()]
+            .iter()
+            .flatten()
+            .all(u8::is_ascii_graphic);
+        self.all.push_str(if is_trimmed { text } else { text.trim() });
         self.ends.push(self.all.len());
     }
 
@@ -152,6 +161,7 @@ impl Texts {
     }
 
     /// The text of a row.
+    #[inline]
     pub(crate) fn get(&self, row: usize) -> &str {
         let start = row.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.all[start..self.ends[row]]

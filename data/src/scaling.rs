@@ -62,6 +62,17 @@ impl Scale {
         }
     }
 
+    /// Whether training probably had values of this size or more.
+    pub(crate) fn reaches(&self, size: f64) -> bool {
+        let edge = match self {
+            Scale::None => return true,
+            Scale::Range { .. } => 1.0,
+            Scale::Quantiles { .. } => 1.73,
+            _ => 10.0,
+        };
+        self.scale(size) <= edge
+    }
+
     /// A number as a model is given it; always finite.
     pub fn scale(&self, number: f64) -> f32 {
         match self {

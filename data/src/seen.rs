@@ -1,10 +1,22 @@
 //! What the cells of one column look like, over all rows. Counts; decides nothing.
 
-use crate::cell::{Cell, DateForms, EXACT, Notation, shortened};
-use crate::rows::{Cells, ColumnHead, Form, Places};
+use crate::cell::number::{Mark, are_digits, zero_padded};
+use crate::cell::{Cell, Detail, EXACT, Parser, shortened};
+use crate::date_evidence::DateEvidence;
+use crate::error::DataError;
+use crate::files::Files;
+use crate::marks::Marks;
+use crate::rows::{Cells, ColumnHead, Places};
+use std::fmt;
+
+/// From this share of its cells on, a column holds numbers (or dates), and the others are errors.
+pub(crate) const NEARLY_ALL: f64 = 0.95;
 
 /// How many cells are shown as examples.
-const EXAMPLES: usize = 3;
+pub(crate) const EXAMPLES: usize = 3;
+
+/// How many distinct values a message may advise adding to `data.missing`.
+pub(crate) const MARKERS_MAX: usize = 20;
 
 /// Counts of a column.
 #[derive(Debug, Clone, PartialEq)]
@@ -18,15 +30,18 @@ pub(crate) struct Seen {
     pub(crate) flags: u64,
     pub(crate) dates: u64,
     pub(crate) texts: u64,
-    /// The first texts, and where they stand.
-    pub(crate) first_texts: Vec<Example>,
+    /// The first distinct texts, flags, dates and numbers.
+    pub(crate) first_texts: Samples,
+    pub(crate) first_flags: Samples,
+    pub(crate) first_dates: Samples,
+    pub(crate) first_numbers: Samples,
     /// The first missing cells, and the first of them with a word.
     pub(crate) first_missing: Vec<Example>,
     pub(crate) missing_word: Option<String>,
     /// Texts that are numbers but for a leading zero, and how many digits the longest has.
-    codes: u64,
+    pub(crate) codes: u64,
     code_digits: usize,
-    /// The first number, date or flag, and the smallest and largest of them.
+    /// The first number or flag, and the smallest and largest of them.
     pub(crate) first: f64,
     pub(crate) low: f64,
     pub(crate) high: f64,
@@ -37,8 +52,16 @@ pub(crate) struct Seen {
     /// Whether each number is larger than the one before.
     pub(crate) rises: bool,
     last: f64,
-    /// How most texts may be written as dates.
-    pub(crate) date_forms: DateForms,
+    /// The earliest and the latest date.
+    pub(crate) times: [f64; 2],
+    pub(crate) date_evidence: DateEvidence,
+    pub(crate) marks: Marks,
+    /// The first number such as `1.234`.
+    pub(crate) first_ambiguous: Option<Example>,
+    pub(crate) styles: Styles,
+    /// The first few currency and percent signs.
+    pub(crate) units: Vec<String>,
+    sum: f64,
     first_text: Option<String>,
     /// Whether there are two different texts.
     texts_vary: bool,
@@ -51,7 +74,79 @@ pub(crate) struct Example {
     pub(crate) cell: String,
 }
 
+impl fmt::Display for Example {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} at {}", shortened(&self.cell), self.place)
+    }
+}
+
+/// Distinct cells, up to one more than a limit.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Samples {
+    pub(crate) cells: Vec<Example>,
+    pub(crate) has_more: bool,
+}
+
+impl Samples {
+    #[inline]
+    fn add(&mut self, text: &str, limit: usize, place: &impl Fn() -> String) {
+        if !self.has_more && self.cells.iter().all(|it| it.cell != text) {
+            self.cells.push(Example { place: place(), cell: text.to_owned() });
+            self.has_more = self.cells.len() > limit || shortened(text) != text;
+        }
+    }
+}
+
+/// Which spellings occur among the numbers of a column.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) struct Styles {
+    integers: bool,
+    /// `2.0`, as pandas writes an integer beside missing values.
+    point_zero: bool,
+    /// `3.10`, `1e3`, `(5)`.
+    others: bool,
+}
+
+impl Styles {
+    #[inline]
+    fn add(&mut self, text: &str, mark: Mark) {
+        match text.as_bytes() {
+            _ if self.others => {}
+            [.., b'.' | b',', b'0'] => self.point_zero = true,
+            [.., b'0'] if mark != Mark::None => self.others = true,
+            [b'0', b'0'..=b'9', ..] => self.others = true,
+            bytes => {
+                // Digits, signs and marks are neighbours in ASCII.
+                self.others = !bytes.iter().fold(true, |all, it| all & (b'+'..=b'9').contains(it));
+                self.integers |= mark == Mark::None;
+            }
+        }
+    }
+
+    /// Whether comparing by value could merge distinct codes.
+    pub(crate) fn would_merge(self, is_declared: bool) -> bool {
+        self.others || is_declared && self.integers && self.point_zero
+    }
+}
+
 impl Seen {
+    /// The columns of the first `chunks` chunks of `files`.
+    pub(crate) fn scan(
+        files: &Files,
+        parsers: &[Parser],
+        chunks: usize,
+    ) -> Result<Vec<Self>, DataError> {
+        let mut rows = files.open(false)?;
+        let mut columns: Vec<Self> = rows.heads().iter().cloned().map(Self::new).collect();
+        for _ in 0..chunks {
+            let Some(chunk) = rows.next()? else { break };
+            for ((seen, cells), parser) in columns.iter_mut().zip(&chunk.columns).zip(parsers) {
+                seen.add(cells, &chunk.places, parser);
+            }
+        }
+        Ok(columns)
+    }
+
     /// Before the first row.
     pub(crate) fn new(head: ColumnHead) -> Self {
         Self {
@@ -61,7 +156,10 @@ impl Seen {
             flags: 0,
             dates: 0,
             texts: 0,
-            first_texts: Vec::new(),
+            first_texts: Samples::default(),
+            first_flags: Samples::default(),
+            first_dates: Samples::default(),
+            first_numbers: Samples::default(),
             first_missing: Vec::new(),
             missing_word: None,
             codes: 0,
@@ -73,7 +171,13 @@ impl Seen {
             counts_rows: true,
             rises: true,
             last: 0.0,
-            date_forms: DateForms::default(),
+            times: [f64::INFINITY, f64::NEG_INFINITY],
+            date_evidence: DateEvidence::default(),
+            marks: Marks::default(),
+            first_ambiguous: None,
+            styles: Styles::default(),
+            units: Vec::new(),
+            sum: 0.0,
             first_text: None,
             texts_vary: false,
         }
@@ -85,17 +189,19 @@ impl Seen {
     }
 
     /// Takes in the column's cells of a chunk.
-    pub(crate) fn add(&mut self, cells: &Cells, places: &Places, notation: &Notation) {
+    pub(crate) fn add(&mut self, cells: &Cells, places: &Places, parser: &Parser) {
         match cells {
             Cells::Texts(texts) => {
                 for (row, text) in texts.iter().enumerate() {
-                    self.add_cell(notation.read(text), text, || places.name(row));
+                    let (cell, detail) = parser.parse(text);
+                    self.add_detail(cell, detail, text, || places.name(row));
+                    self.add_cell(cell, text, || places.name(row));
                 }
             }
             Cells::Numbers(numbers) => {
                 for (row, number) in numbers.iter().enumerate() {
-                    let text = if number.is_infinite() { "infinity" } else { "" };
-                    self.add_cell(meaning(self.head.form, *number), text, || places.name(row));
+                    let (cell, text) = parser.typed(*number);
+                    self.add_cell(cell, text, || places.name(row));
                 }
             }
             // Nothing can be wrong with them but what their reader finds.
@@ -103,6 +209,37 @@ impl Seen {
         }
     }
 
+    #[inline]
+    fn add_detail(
+        &mut self,
+        cell: Cell,
+        detail: Detail<'_>,
+        text: &str,
+        place: impl Fn() -> String,
+    ) {
+        match detail {
+            Detail::Number { mark, unit } => {
+                if self.first_ambiguous.is_none() && matches!(mark, Mark::Ambiguous(_)) {
+                    self.first_ambiguous = Some(Example { place: place(), cell: text.to_owned() });
+                }
+                self.marks.add(mark);
+                self.styles.add(text, mark);
+                if !unit.is_empty()
+                    && self.units.len() < EXAMPLES
+                    && self.units.iter().all(|it| it != unit)
+                {
+                    self.units.push(unit.to_owned());
+                }
+            }
+            Detail::Date(date) => self.date_evidence.add(&date, text, cell != Cell::Text),
+            Detail::Format(format) if self.date_evidence.stated.is_none() => {
+                self.date_evidence.stated = Some(format.to_owned())
+            }
+            _ => {}
+        }
+    }
+
+    #[inline]
     fn add_cell(&mut self, cell: Cell, text: &str, place: impl Fn() -> String) {
         let example = || Example { place: place(), cell: shortened(text) };
         match cell {
@@ -118,27 +255,29 @@ impl Seen {
             }
             Cell::Number(number) => {
                 self.add_number(number);
+                self.first_numbers.add(text, 1, &place);
                 self.numbers += 1;
                 if number.abs() >= EXACT {
                     self.compare(text);
                 }
             }
             Cell::Date(moment) => {
-                self.add_number(moment);
+                self.first_dates.add(text, EXAMPLES, &place);
+                self.times = [self.times[0].min(moment), self.times[1].max(moment)];
+                self.counts_rows = false;
                 self.dates += 1;
             }
             Cell::Flag(flag) => {
                 self.add_number(f64::from(u8::from(flag)));
+                self.first_flags.add(text, MARKERS_MAX, &place);
                 self.flags += 1;
             }
             Cell::Text => {
-                self.date_forms.keep(text);
-                if self.first_texts.len() < EXAMPLES {
-                    self.first_texts.push(example());
-                }
-                if text.bytes().all(|byte| byte.is_ascii_digit()) {
+                self.first_texts.add(text, MARKERS_MAX, &place);
+                if zero_padded(text).is_some() {
                     self.codes += 1;
-                    self.code_digits = self.code_digits.max(text.len());
+                    self.code_digits =
+                        self.code_digits.max(if are_digits(text) { text.len() } else { 0 });
                 }
                 self.compare(text);
                 self.texts += 1;
@@ -160,17 +299,18 @@ impl Seen {
             self.rises &= number > self.last;
         }
         self.last = number;
-        self.is_whole &= number.fract() == 0.0;
+        self.sum += number;
+        self.is_whole = self.is_whole && number.fract() == 0.0;
         self.low = self.low.min(number);
         self.high = self.high.max(number);
     }
 
     /// Whether all filled cells say the same.
     pub(crate) fn is_constant(&self) -> bool {
-        let values = self.numbers + self.flags + self.dates;
-        match (values, self.texts) {
-            (0, _) => !self.texts_vary,
-            (_, 0) => self.low == self.high && !self.texts_vary,
+        match (self.numbers + self.flags, self.dates, self.texts) {
+            (0, 0, _) => !self.texts_vary,
+            (_, 0, 0) => self.low == self.high && !self.texts_vary,
+            (0, _, 0) => self.times[0] == self.times[1],
             _ => false,
         }
     }
@@ -178,23 +318,26 @@ impl Seen {
     /// Whether it holds codes such as 00501: some begin with a zero, and have as many digits as the
     /// largest number.
     pub(crate) fn holds_codes(&self) -> bool {
-        self.codes > 0 && self.is_whole && self.high.to_string().len() == self.code_digits
+        self.code_digits > 0
+            && self.is_whole
+            && (self.numbers == 0 || self.high.to_string().len() <= self.code_digits)
     }
 
-    /// Whether at least this share of the cells are dates, though in forms yet to be noticed.
-    pub(crate) fn may_be_dates(&self, share: f64) -> bool {
-        let dates = self.dates + self.date_forms.fits;
-        self.date_forms.fits > 0 && dates as f64 >= share * self.filled() as f64
+    pub(crate) fn is_mostly_numbers(&self) -> bool {
+        self.numbers > 0 && (self.numbers + self.codes) as f64 >= NEARLY_ALL * self.filled() as f64
     }
-}
 
-/// What a number stands for in a column whose format gives numbers.
-pub(crate) fn meaning(form: Form, number: f64) -> Cell {
-    match form {
-        _ if number.is_nan() => Cell::Missing,
-        _ if number.is_infinite() => Cell::Text,
-        Form::Flag => Cell::Flag(number != 0.0),
-        Form::Date | Form::Day => Cell::Date(number),
-        _ => Cell::Number(number),
+    /// Also if their order is not known.
+    pub(crate) fn is_mostly_dates(&self) -> bool {
+        let dates = self.dates + self.date_evidence.unresolved;
+        dates > 0 && dates as f64 >= NEARLY_ALL * self.filled() as f64
+    }
+
+    /// Whether the last number is the sum of the others.
+    pub(crate) fn ends_with_total(&self) -> bool {
+        self.numbers > 10
+            && self.last > 1.0
+            && self.last == self.high
+            && (self.sum - 2.0 * self.last).abs() < 1e-4 * self.last
     }
 }

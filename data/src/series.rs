@@ -34,13 +34,10 @@ impl Cut<'_> {
 
     fn steps(&self) -> Result<Steps, DataError> {
         let mut steps = Steps { encoded: Encoded::default(), targets: Vec::new() };
-        let mut encoder = self.encoder();
+        let encoder = self.encoder();
         let pixels = self.problem.inputs.width().pixels > 0;
         self.look.rows.go_through(pixels, |first, _, chunk| {
-            let encoded = encoder.encode(chunk);
-            steps.encoded.numbers.extend(encoded.numbers);
-            steps.encoded.categories.extend(encoded.categories);
-            steps.encoded.pixels.extend(encoded.pixels);
+            steps.encoded.extend(encoder.encode(chunk));
             let rows = 0..chunk.places.len();
             steps.targets.extend(rows.map(|row| self.target(first + row, chunk, row)));
             Ok(())

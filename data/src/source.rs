@@ -1,16 +1,20 @@
 //! Where data lies, as people say it. Knows which reader takes what, never how one reads.
 
 use crate::album::{Album, common_folder};
+use crate::cell::folded;
 use crate::column_ref::ColumnRef;
 use crate::data_file::DataFile;
 use crate::dialect::Dialect;
 use crate::error::DataError;
+use crate::examples::Examples;
 use crate::files::{Files, Reading};
 use crate::format::Format;
+use crate::mistake::counted;
 use crate::unzip::unzip;
 use crate::web_file::{self, is_address};
-use crate::{idx, json_rows, locate, numpy, standard_input};
+use crate::{encoding, idx, json_rows, locate, numpy, standard_input, workbook};
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,6 +35,22 @@ pub struct Source {
     pub delimiter: Option<char>,
     /// Height and width that images are given.
     pub size: Option<[u32; 2]>,
+    /// The encoding of text that is not UTF-8 and has no byte order mark.
+    pub encoding: Option<String>,
+    /// The sheet of a workbook.
+    pub sheet: Option<String>,
+    /// Whether `"` encloses cells, as it does by default.
+    pub quoting: Option<bool>,
+    /// Reads as transform version 1 did: no escapes, no footer rows, and durations in their stored unit.
+    #[serde(skip)]
+    pub legacy: bool,
+}
+
+/// What a file probably holds. It helps to find the header, the sheet and the encoding.
+#[derive(Default)]
+pub(crate) struct Hints<'a> {
+    pub(crate) names: Vec<&'a str>,
+    pub(crate) categories: Vec<&'a str>,
 }
 
 impl Source {
@@ -55,14 +75,30 @@ impl Source {
     /// # Errors
     /// Nothing there, files of a format that is not read, or files that do not make one table.
     pub fn find(&self, target: Option<&ColumnRef>) -> Result<Files, DataError> {
+        let names = match target {
+            Some(ColumnRef::Name(name)) => vec![&**name],
+            _ => Vec::new(),
+        };
+        self.find_with(&Hints { names, ..Hints::default() })
+    }
+
+    /// Lets standard input be read again for as long as the result lives.
+    ///
+    /// # Errors
+    /// Standard input is a terminal, or cannot be copied.
+    pub fn retain_input(&self) -> Result<impl Sized + use<>, DataError> {
+        (self.path == "-").then(standard_input::copy).transpose()
+    }
+
+    pub(crate) fn find_with(&self, hints: &Hints<'_>) -> Result<Files, DataError> {
         if self.path == "-" {
-            return self.read_as(vec![standard_input::copy()?], target);
+            return self.read_as(vec![standard_input::copy()?], hints);
         }
         if is_address(&self.path) {
             let labels = idx::labels_of(&self.path).map(|labels| web_file::fetch(&labels));
             let beside = labels.into_iter().collect::<Result<_, _>>()?;
             let file = DataFile { beside, ..web_file::fetch(&self.path)? };
-            return self.read_as(vec![file], target);
+            return self.read_as(vec![file], hints);
         }
         let path = self.folder.join(&self.path);
         let may_be_album = match self.format {
@@ -73,15 +109,77 @@ impl Source {
             true => Album::in_folder(&path, self.size)?,
             false => None,
         };
-        let Some(album) = album else {
-            let mut files = locate::files(&path)?;
-            let others = if path.is_dir() { locate::take_held_out(&mut files) } else { Vec::new() };
-            let files = self.read_as(files, target)?;
-            return Ok(if others.is_empty() { files } else { files.beside(self.within(&others)) });
-        };
+        let Some(album) = album else { return self.find_tables(&path, hints) };
         let folder = DataFile::new(album.root.clone());
         let others = self.within(&album.others);
-        Ok(Files::new(vec![folder], Reading::Images(album.into()), None)?.beside(others))
+        Ok(Files::new(vec![folder], Reading::Images(album.into()), self)?.beside(others))
+    }
+
+    fn find_tables(&self, path: &Path, hints: &Hints<'_>) -> Result<Files, DataError> {
+        let mut files = locate::files(path)?;
+        // Spark writes an empty file for an empty partition.
+        let mut unread =
+            if path.is_dir() { locate::unread(path, &files) } else { Examples::default() };
+        if files.iter().any(|file| file.bytes() > 0) {
+            files
+                .extract_if(.., |file| file.bytes() == 0)
+                .for_each(|file| unread.add(|| format!("{} (empty)", file.name)));
+        }
+        let mut training = files.clone();
+        let mut held_out = locate::take_held_out(&mut training);
+        if path.is_dir() {
+            files = training;
+        } else if !held_out.is_empty() {
+            let names = std::mem::take(&mut held_out).join(", ");
+            files[0].warnings.push(format!("{} merges {names} with the training files; name their folder instead to keep them apart", self.path));
+        }
+        let mut files = self.read_as(files, hints)?;
+        if let Some(unread) = unread.any() {
+            files.leave_out(format!(
+                "{}: {unread}",
+                counted(unread.count, "file or folder", "files or folders")
+            ));
+        }
+        Ok(if held_out.is_empty() { files } else { files.beside(self.within(&held_out)) })
+    }
+
+    /// Unpacks and decodes a file, and finds its format.
+    fn open(
+        &self,
+        file: DataFile,
+        names: &HashSet<String>,
+        texts: &[&str],
+    ) -> Result<(DataFile, Format), DataError> {
+        let file = unzip(file)?;
+        let format = |file: &DataFile| self.format.map_or_else(|| Format::notice(file), Ok);
+        match format(&file)? {
+            Format::Xlsx => {
+                Ok((workbook::to_csv(file, self.sheet.as_deref(), names)?, Format::Xlsx))
+            }
+            Format::Csv | Format::JsonLines => {
+                let file = encoding::to_utf8(file, self.encoding.as_deref(), texts)?;
+                // JSON in UTF-16 shows only now.
+                format(&file).map(|format| (file, format))
+            }
+            other => Ok((file, other)),
+        }
+    }
+
+    /// The first file sets syntax and header; each has its own title rows.
+    fn dialects(
+        &self,
+        files: &[DataFile],
+        names: &HashSet<String>,
+    ) -> Result<Arc<[Dialect]>, DataError> {
+        let first = Dialect::notice(&files[0], self, names)?;
+        let same = Source {
+            delimiter: Some(first.syntax.delimiter.into()),
+            header: Some(first.header),
+            ..self.clone()
+        };
+        std::iter::once(Ok(first))
+            .chain(files[1..].iter().map(|file| Dialect::notice(file, &same, names)))
+            .collect()
     }
 
     /// Paths of files in the folder of the data.
@@ -91,19 +189,13 @@ impl Source {
     }
 
     /// Notices how `files`, at least one, are written.
-    fn read_as(
-        &self,
-        files: Vec<DataFile>,
-        target: Option<&ColumnRef>,
-    ) -> Result<Files, DataError> {
-        let files: Vec<DataFile> = files.into_iter().map(unzip).collect::<Result<_, _>>()?;
-        let first = &files[0];
-        let format = match self.format {
-            Some(format) => format,
-            None => Format::notice(first)?,
-        };
-        for other in files.iter().skip(1).filter(|_| self.format.is_none()) {
-            let found = Format::notice(other)?;
+    fn read_as(&self, files: Vec<DataFile>, hints: &Hints<'_>) -> Result<Files, DataError> {
+        let names = hints.names.iter().map(|name| folded(name)).collect();
+        let texts = [&*hints.names, &hints.categories].concat();
+        let opened = files.into_iter().map(|file| self.open(file, &names, &texts));
+        let (files, formats): (Vec<DataFile>, Vec<Format>) = opened.collect::<Result<_, _>>()?;
+        let (first, format) = (&files[0], formats[0]);
+        for (other, found) in files.iter().zip(formats) {
             if found != format {
                 let difference = format!("is written as {found} and not as {format}, unlike");
                 let (path, other) = (other.name.to_string(), first.name.to_string());
@@ -116,8 +208,13 @@ impl Source {
         let mut others = Vec::new();
         let (files, reading) = match format {
             Format::Csv => {
-                let dialect = Dialect::notice(first, self.delimiter, self.header, target)?;
-                (files, Reading::Csv(dialect))
+                let dialects = self.dialects(&files, &names)?;
+                (files, Reading::Csv(dialects))
+            }
+            Format::Xlsx => {
+                let dialects = Source { delimiter: Some(','), quoting: None, ..self.clone() }
+                    .dialects(&files, &names)?;
+                (files, Reading::Xlsx(dialects))
             }
             Format::Parquet => (files, Reading::Parquet),
             Format::JsonLines => {
@@ -137,7 +234,7 @@ impl Source {
                 (files, Reading::Images(Arc::new(album)))
             }
         };
-        Ok(Files::new(files, reading, self.size)?.beside(self.within(&others)))
+        Ok(Files::new(files, reading, self)?.beside(self.within(&others)))
     }
 }
 

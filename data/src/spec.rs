@@ -2,7 +2,11 @@
 
 use crate::cell::Notation;
 use crate::column_ref::ColumnRef;
+use crate::files::Files;
+use crate::format::Format;
+use crate::problem::Problem;
 use crate::source::Source;
+use crate::transform::Transform;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -55,6 +59,9 @@ pub struct DataSpec {
     pub horizon: u32,
     /// Decides which rows go where.
     pub seed: [u8; 32],
+    /// What a stored study with transform version 1 fitted. It is applied instead of inferring again,
+    /// which rebuilds that study's partitions.
+    pub stored: Option<Box<(Problem, Transform)>>,
 }
 
 impl DataSpec {
@@ -83,14 +90,17 @@ impl DataSpec {
             window: 1,
             horizon: 0,
             seed: [0; 32],
+            stored: None,
         }
     }
 
     /// How cells are written, as far as it is said.
-    pub(crate) fn notation(&self) -> Notation {
+    pub(crate) fn notation(&self, files: &Files) -> Notation {
         let usual = Notation::default();
         let mut missing = match &self.missing {
             Some(more) if more.is_empty() => Vec::new(),
+            // A folder named `None` is a class.
+            more if files.format() == Format::Images => more.clone().unwrap_or_default(),
             more => more.iter().flatten().cloned().chain(usual.missing).collect(),
         };
         missing.retain(|word| !self.present.contains(word));
@@ -98,6 +108,8 @@ impl DataSpec {
             missing,
             decimal: self.decimal.unwrap_or(usual.decimal),
             dates: self.dates.clone(),
+            stated_dates: self.dates.clone(),
+            delimiter: None,
             plain: false,
         }
     }

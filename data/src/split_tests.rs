@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 fn notes(labels: &[&str]) -> Notes {
     let mut notes = Notes { rows: labels.len(), ..Notes::default() };
-    labels.iter().for_each(|label| notes.labels.push(Notation::default().read(label), label));
+    let parser = crate::cell::Parser::new(&Notation::default(), false);
+    labels.iter().for_each(|label| notes.labels.push(parser.parse(label).0, label, &parser));
     notes
 }
 

@@ -1,51 +1,89 @@
 //! Rows of a CSV file that parse, but are probably not examples. They are reported, never dropped.
 
+use crate::examples::Examples;
+use crate::files::Files;
 use crate::rows::{Cells, Chunk};
 
-const TOTALS: [&str; 8] =
-    ["total", "totals", "grand total", "sum", "average", "mean", "summe", "gesamt"];
+const TOTALS: [&str; 13] = [
+    "total",
+    "totals",
+    "grand total",
+    "subtotal",
+    "sum",
+    "summe",
+    "gesamt",
+    "gesamtergebnis",
+    "totale",
+    "totaal",
+    "total général",
+    "Итого",
+    "合计",
+];
+/// These are also common categories.
+const STATISTICS: [&str; 3] = ["average", "mean", "median"];
+
+/// The label of a summary row that a cell is.
+pub(crate) fn summary_label(cell: &str) -> Option<&'static str> {
+    if cell.len() < 3 || cell.as_bytes()[1] < b'A' {
+        return None;
+    }
+    let cell = cell.trim().trim_end_matches(':');
+    TOTALS.into_iter().chain(STATISTICS).find(|label| label.eq_ignore_ascii_case(cell))
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct SuspectRows {
-    /// The first quoted cell that seems to have swallowed rows.
-    swallowed: Option<String>,
-    /// How many cells are labels such as `Total`, and the one in the last row so far.
-    totals: u64,
-    last_total: Option<String>,
+    rows: u64,
+    /// Quoted cells that seem to have swallowed rows.
+    swallowed: Examples,
+    totals: Examples,
 }
 
 impl SuspectRows {
-    pub(crate) fn add(&mut self, chunk: &Chunk, delimiter: char) {
+    pub(crate) fn add(&mut self, chunk: &Chunk, files: &Files) {
         let width = chunk.columns.len();
-        self.last_total = None;
-        for (column, cells) in chunk.columns.iter().enumerate() {
+        self.rows += chunk.places.len() as u64;
+        for (column, cells) in
+            chunk.columns.iter().enumerate().take_while(|_| files.header().is_some())
+        {
             let Cells::Texts(texts) = cells else { continue };
-            if self.swallowed.is_none() && width > 1 && texts.contains('\n') {
-                self.swallowed = texts.iter().enumerate().find_map(|(row, text)| {
-                    let rows = swallowed_rows(text, delimiter, column, width)?;
-                    Some(format!(
-                        "{}: a quoted cell spans {} lines that look like rows; if its opening quote is \
-                         part of the value, remove it, or quote the cell and double it",
-                        chunk.places.name(row), rows + 1
-                    ))
-                });
+            if let Some(delimiter) = files.delimiter().filter(|_| width > 1 && texts.contains('\n'))
+            {
+                for (row, text) in texts.iter().enumerate() {
+                    if let Some(rows) = swallowed_rows(text, delimiter, column, width) {
+                        self.swallowed
+                            .add(|| format!("{} ({} lines)", chunk.places.name(row), rows + 1));
+                    }
+                }
             }
             for (row, text) in texts.iter().enumerate().take_while(|_| column < 2) {
-                if TOTALS.iter().any(|total| total.eq_ignore_ascii_case(text.trim_end_matches(':')))
+                if text.ends_with(" Total")
+                    || summary_label(text).is_some_and(|it| TOTALS.contains(&it))
                 {
-                    self.totals += 1;
-                    self.last_total = (row + 1 == texts.len()).then(|| format!(
-                        "{}: the last row is labelled {text:?} and is used as an example; delete it if it is a summary",
-                        chunk.places.name(row)
-                    ));
+                    self.totals.add(|| format!("{} ({text:?})", chunk.places.name(row)));
                 }
             }
         }
     }
 
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        // A label that recurs is a category.
-        self.swallowed.iter().chain(self.last_total.iter().filter(|_| self.totals <= 2)).cloned()
+    /// `fix` is how the caller's user turns quoting off.
+    pub(crate) fn swallowed(&self, fix: &str) -> Option<String> {
+        let cells = self.swallowed.clone().any()?;
+        Some(format!(
+            "a quoted cell spans lines that look like rows: {cells}; if quotes are part of the values, {fix}"
+        ))
+    }
+
+    pub(crate) fn warnings(&self, fix: &str) -> impl Iterator<Item = String> {
+        // A frequent label is a category.
+        let totals =
+            self.totals.clone().any().filter(|it| it.count == 1 || 5 * it.count < self.rows);
+        let totals = totals.map(|rows| {
+            format!(
+                "rows that look like totals are read as examples: {rows}; delete them if they are"
+            )
+        });
+        self.swallowed(fix).into_iter().chain(totals)
     }
 }
 

@@ -2,16 +2,15 @@
 //! the model: whoever asks the model about a row of a file needs it. It is plain JSON, so that other
 //! languages can do the same (see `docs/data.md`).
 
-use crate::cell::{Cell, Notation, as_iso, as_iso_day, word_of};
+use crate::cell::{Notation, Spelling, as_iso, as_iso_day};
+use crate::picture::{ImageSpec, Tone};
 use crate::problem::{Category, Image, Inputs};
-use crate::rows::{Cells, Form, ImageSize};
+use crate::rows::{Form, ImageSize};
 use crate::scaling::Scale;
-use crate::seen::meaning;
 use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
 
-/// The version of the format that this build writes and reads.
-pub const VERSION: u32 = 1;
+/// The version that this build writes. It reads all earlier ones.
+pub const VERSION: u32 = 2;
 
 /// What becomes of a row.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -30,6 +29,9 @@ pub struct Transform {
     pub time: Option<String>,
     /// The column that tells several series apart.
     pub group: Option<String>,
+    /// How image files become bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tone: Option<Tone>,
 }
 
 impl Default for Transform {
@@ -43,6 +45,7 @@ impl Default for Transform {
             horizon: 0,
             time: None,
             group: None,
+            tone: None,
         }
     }
 }
@@ -54,6 +57,9 @@ pub struct Column {
     pub name: String,
     /// Its place in the file, from 0.
     pub place: usize,
+    /// How its cells are written.
+    #[serde(default, skip_serializing_if = "Spelling::is_default")]
+    pub spelling: Spelling,
     /// What it becomes.
     #[serde(flatten)]
     pub becomes: Becomes,
@@ -131,11 +137,36 @@ impl Cycle {
     }
 }
 
+impl Column {
+    pub(crate) fn is_used(&self) -> bool {
+        !matches!(self.becomes, Becomes::Unused { .. })
+    }
+
+    pub(crate) fn categories(&self) -> &[String] {
+        match &self.becomes {
+            Becomes::Category { words } => words,
+            _ => &[],
+        }
+    }
+}
+
 impl Transform {
+    /// Whether cells and images are read by the rules of version 1.
+    pub fn is_legacy(&self) -> bool {
+        self.version < 2
+    }
+
+    pub(crate) fn image(&self) -> Option<ImageSpec> {
+        let tone = (!self.is_legacy()).then(|| self.tone.unwrap_or_default());
+        self.columns.iter().find_map(|column| match column.becomes {
+            Becomes::Image { size, .. } => Some(ImageSpec { size, tone }),
+            _ => None,
+        })
+    }
+
     /// How many columns a model sees.
     pub fn inputs_len(&self) -> usize {
-        let is_used = |column: &&Column| !matches!(column.becomes, Becomes::Unused { .. });
-        self.columns.iter().filter(is_used).count()
+        self.columns.iter().filter(|column| column.is_used()).count()
     }
 
     /// What a model is given.
@@ -171,53 +202,6 @@ impl Inputs {
         if gaps {
             self.numbers.push(format!("{name} (missing)"));
         }
-    }
-}
-
-/// The number in a cell of a column of numbers or dates; `None` for a missing one, an error for a
-/// text.
-pub(crate) fn number_in(
-    cells: &Cells,
-    row: usize,
-    form: Form,
-    notation: &Notation,
-) -> Result<Option<f64>, ()> {
-    let cell = match cells {
-        Cells::Texts(texts) => notation.read(texts.get(row)),
-        Cells::Numbers(numbers) => meaning(form, numbers[row]),
-        Cells::Pixels(_) => Cell::Text,
-    };
-    match cell {
-        Cell::Missing => Ok(None),
-        Cell::Number(number) | Cell::Date(number) => Ok(Some(number)),
-        Cell::Flag(flag) => Ok(Some(f64::from(u8::from(flag)))),
-        Cell::Text => Err(()),
-    }
-}
-
-/// The word in a cell; `None` for a missing one. The same number is the same word however it is
-/// written.
-pub(crate) fn word_in<'a>(
-    cells: &'a Cells,
-    row: usize,
-    form: Form,
-    notation: &Notation,
-) -> Option<Cow<'a, str>> {
-    let (cell, text) = match cells {
-        Cells::Texts(texts) => (notation.read(texts.get(row)), texts.get(row)),
-        Cells::Numbers(numbers) => (meaning(form, numbers[row]), ""),
-        Cells::Pixels(_) => return None,
-    };
-    match cell {
-        Cell::Missing => None,
-        Cell::Number(number) => Some(word_of(number, text)),
-        Cell::Date(moment) if !matches!(cells, Cells::Texts(_)) => {
-            Some(Cow::Owned(moment_as_text(form, moment)))
-        }
-        Cell::Flag(true) => Some(Cow::Borrowed("true")),
-        Cell::Flag(false) => Some(Cow::Borrowed("false")),
-        Cell::Text if text.is_empty() => Some(Cow::Borrowed("infinity")),
-        Cell::Date(_) | Cell::Text => Some(Cow::Borrowed(text)),
     }
 }
 

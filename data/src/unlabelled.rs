@@ -1,23 +1,40 @@
 //! Rows to predict for: a file in any format whose target may be there or not, treated as the rows
 //! that the model learnt from.
 
-use crate::cell::Cell;
-use crate::column_ref::{ColumnRef, listed};
+mod decimals;
+mod layout;
+mod schema_check;
+
+use crate::cell::{Cell, Notation, Parser};
+use crate::column_ref::ColumnRef;
 use crate::encoder::{Encoded, Encoder};
 use crate::error::DataError;
 use crate::examples::Examples;
-use crate::files::Files;
-use crate::format::Format;
-use crate::look::{Notes, group_of, not_a_time, read};
-use crate::marks;
+use crate::files::{Files, at_most_ten};
+use crate::look::{Notes, group_of, not_a_time};
 use crate::mistake::Mistakes;
 use crate::partition::{Partition, Target};
 use crate::problem::{Problem, Task};
-use crate::rows::{Cells, Chunk, ColumnHead, Form, Places};
-use crate::schema_check::SchemaCheck;
+use crate::rows::{Cells, Chunk, Form, Places};
+use crate::seen::Seen;
 use crate::source::Source;
-use crate::transform::{Becomes, Column, Transform, moment_as_text};
-use std::borrow::Cow;
+use crate::transform::{Becomes, Transform, VERSION, moment_as_text};
+use decimals::Decimals;
+use layout::Layout;
+use schema_check::SchemaCheck;
+
+const NO_QUOTING: &str = "pass --quoting false";
+
+/// What is stated about the cells of a file to predict.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Stated {
+    /// The decimal mark of this file.
+    pub decimal: Option<char>,
+    /// The decimal mark that the study stated. A file that contradicts it is rejected.
+    pub trained_decimal: Option<char>,
+    /// The `strftime` formats of this file.
+    pub dates: Vec<String>,
+}
 
 /// Rows to predict for, and what is to stand beside the answers.
 #[derive(Debug, Clone, PartialEq)]
@@ -59,106 +76,101 @@ impl Source {
         problem: &Problem,
         keep: &[ColumnRef],
     ) -> Result<Unlabelled, DataError> {
-        self.read_unlabelled_with(None, transform, problem, keep)
+        self.read_unlabelled_with(&Stated::default(), transform, problem, keep)
     }
 
-    /// As [`Source::read_unlabelled`]; a `decimal` mark that is given is not inferred from the rows.
+    /// As [`Source::read_unlabelled`], with settings for this file.
     ///
     /// # Errors
     /// The same.
     pub fn read_unlabelled_with(
         &self,
-        decimal: Option<char>,
+        stated: &Stated,
         transform: &Transform,
         problem: &Problem,
         keep: &[ColumnRef],
     ) -> Result<Unlabelled, DataError> {
-        let files = self.find_like(transform, problem)?;
-        let mut transform = Cow::Borrowed(transform);
-        let mut rows = files.open(true)?;
-        let heads = rows.heads().to_vec();
-        let (decimal, doubt) = match decimal {
-            Some(decimal) => (decimal, None),
-            None => marks::for_prediction(&files, transform.notation.decimal)?,
-        };
-        transform.to_mut().notation.decimal = decimal;
-        let skipped = files
-            .left_out()
-            .iter()
-            .filter(|_| matches!(files.format(), Format::Images | Format::Csv));
-        let mut warnings: Vec<_> = skipped
-            .chain(&*files.others)
-            .map(|what| format!("left out: {what}"))
-            .chain(doubt)
-            .collect();
-        let mut encoder = encoder(&transform, &heads, &files)?;
-        let mut checks = encoder.schema_checks();
-        let names: Vec<&str> = heads.iter().map(|head| head.name.as_str()).collect();
-        let mut kept: Vec<(usize, Vec<String>)> = Vec::new();
-        for column in keep {
-            kept.push((column.place(files.name(), &names)?, Vec::new()));
+        if transform.version > VERSION {
+            let (path, kind) = ("the model's transform".to_owned(), "from a newer release");
+            return Err(DataError::Foreign { path, kind, expected: "that release or a later one" });
         }
-        let order = |name: &Option<String>| match name {
-            Some(name) => ColumnRef::Name(name.clone()).place(files.name(), &names).map(Some),
-            None => Ok(None),
+        let base =
+            Parser::new(&with_formats(&transform.notation, &stated.dates), transform.is_legacy());
+        let layout = Layout::find(self, transform, &base)?;
+        let (files, heads) = (&layout.files, layout.files.heads());
+        let names: Vec<&str> = heads.iter().map(|head| &*head.name).collect();
+        let mut kept = keep
+            .iter()
+            .map(|column| Ok((column.place(files.name(), &names)?, Vec::new())))
+            .collect::<Result<Vec<_>, DataError>>()?;
+
+        let columns = || {
+            transform.columns.iter().filter_map(|it| Some((it, *layout.positions.get(&it.place)?)))
         };
-        let (time, group) = (order(&transform.time)?, order(&transform.group)?);
-        let (mut all, mut places, mut notes) = (Encoded::default(), Vec::new(), Notes::default());
-        // The past of the target, if the model is given it.
-        let is_past =
-            |column: &&Column| is_used(column) && Some(&column.name) == problem.target.as_ref();
-        let past = transform.columns.iter().find(is_past);
-        let past = past.and_then(|past| names.iter().position(|name| *name == past.name));
-        let mut empty_rows = Examples::default();
+        let mut parsers = base.for_columns(heads);
+        for (column, at) in columns() {
+            parsers[at].spelling = column.spelling;
+            parsers[at].spelling.numeric |= matches!(column.becomes, Becomes::Number { .. });
+        }
+        let seen = Seen::scan(files, &parsers, usize::MAX)?;
+        layout.refuse_unnamed_index(transform, &seen[0])?;
+        let decimals = Decimals::new(stated, transform, files, &seen);
+        columns().for_each(|(column, at)| {
+            parsers[at].spelling.decimal = Some(decimals.of_column(column, at))
+        });
+        let encoder = Encoder::new(transform, |column| {
+            let at = layout.positions[&column.place];
+            (at, parsers[at].clone())
+        });
+        let mut checks: Vec<_> =
+            encoder.columns.iter().map(|it| SchemaCheck::new(it, &seen[it.at])).collect();
+        let [time, group, past] =
+            [&transform.time, &transform.group, &problem.target].map(|name| {
+                columns().find(|(it, _)| name.as_ref() == Some(&it.name)).map(|(_, at)| at)
+            });
+        let mut order = RowOrder { time, group, past, ..RowOrder::default() };
+
+        let (mut all, mut places, mut rows) = (Encoded::default(), Vec::new(), files.open(true)?);
         while let Some(chunk) = rows.next()? {
-            let Encoded { numbers, categories, pixels } = encoder.encode(&chunk);
-            checks.iter_mut().for_each(|check| check.add(&chunk, &transform));
-            files.delimiter().inspect(|delimiter| notes.suspects.add(&chunk, *delimiter));
-            if notes.rows == 0 && files.header() == Some(false) {
-                warnings.extend(pandas_header(&chunk));
-            }
-            all.numbers.extend(numbers);
-            all.categories.extend(categories);
-            all.pixels.extend(pixels);
-            let cell = |column: usize, row: usize| {
-                read(&chunk.columns[column], row, &transform.notation, heads[column].form)
-            };
-            for row in 0..chunk.places.len() {
-                let is_empty = |cells: &Cells| matches!(cells, Cells::Texts(texts) if texts.get(row).is_empty());
-                if files.format() == Format::Csv && chunk.columns.iter().all(is_empty) {
-                    empty_rows.add(|| chunk.places.name(row));
-                }
-                if past.is_some_and(|past| cell(past, row).0 == Cell::Missing) {
-                    notes.lacking.push((notes.rows + row) as u32);
-                }
-                notes.groups.extend(group.map(|group| group_of(cell(group, row))));
-                let Some(time) = time else { continue };
-                match cell(time, row) {
-                    (Cell::Date(moment) | Cell::Number(moment), _) => notes.times.push(moment),
-                    (_, text) => {
-                        return Err(not_a_time(&chunk.places.name(row), names[time], text));
-                    }
-                }
-            }
-            notes.rows += chunk.places.len();
+            decimals.check(&chunk, &encoder.columns)?;
+            checks.iter_mut().for_each(|check| check.add(&chunk));
+            order.add(&chunk, files, &parsers, &seen)?;
+            all.extend(encoder.encode(&chunk));
             for (at, cells) in &mut kept {
-                let cell = |row| text_of(&chunk, *at, row, heads[*at].form);
-                cells.extend((0..chunk.places.len()).map(cell));
+                cells.extend(
+                    (0..chunk.places.len()).map(|row| text_of(&chunk, *at, row, heads[*at].form)),
+                );
             }
             places.push(chunk.places);
         }
+        let RowOrder { notes, empty_rows, .. } = order;
+        if let Some(problem) =
+            notes.suspects.swallowed(NO_QUOTING).filter(|_| self.quoting.is_none())
+        {
+            return Err(DataError::Key {
+                key: "quoting",
+                problem: format!("{problem}, and otherwise --quoting true"),
+            });
+        }
+        let skipped = files.left_out().iter().chain(&*files.others).cloned().chain(files.skipped());
+        let mut warnings: Vec<String> =
+            skipped.map(|what| format!("left out: {what}")).chain(files.warnings()).collect();
+        warnings.extend(layout.warnings.iter().cloned().chain(notes.suspects.warnings(NO_QUOTING)));
         warnings.extend(
             empty_rows.any().map(|rows| format!("empty rows get a prediction too: {rows}")),
         );
-        let mut mistakes = encoder.mistakes();
-        mistakes.extend(checks.iter().filter_map(SchemaCheck::mistake));
-        warnings.extend(
-            checks.iter().filter_map(SchemaCheck::warning).chain(notes.suspects.warnings()),
-        );
+        warnings.extend(at_most_ten(
+            encoder
+                .columns
+                .iter()
+                .filter_map(|it| decimals.warning(it))
+                .chain(checks.iter().flat_map(SchemaCheck::warnings)),
+        ));
+        let mistakes: Vec<_> = checks.iter().filter_map(SchemaCheck::mistake).collect();
         if !mistakes.is_empty() {
             return Err(DataError::Mistakes(Mistakes(mistakes)));
         }
-        let (rows, ends) = examples(all, &notes, &transform, problem);
+        let (rows, ends) = examples(all, &notes, transform, problem);
         if rows.rows() == 0 {
             let (path, rows, expected) = (files.name().to_owned(), notes.rows, rows.steps);
             return Err(DataError::TooFewRows { path, rows, expected });
@@ -170,40 +182,57 @@ impl Source {
         let kept = kept.into_iter().map(|(at, cells)| (heads[at].name.clone(), of_examples(cells)));
         Ok(Unlabelled { kept: kept.collect(), rows, warnings, places, ends })
     }
+}
 
-    /// The files of rows that are treated as those that `transform` was learnt from.
-    fn find_like(&self, transform: &Transform, problem: &Problem) -> Result<Files, DataError> {
-        // A name that the first line has, if that line has names.
-        let known =
-            transform.columns.iter().find(is_used).map(|it| ColumnRef::Name(it.name.clone()));
-        let is_nameless = |(at, column): (usize, &Column)| column.name == format!("column_{at}");
-        let header = match transform.columns.iter().map(|it| (it.place, it)).all(is_nameless) {
-            true => self.header.or(Some(false)),
-            false => self.header,
-        };
-        let files = Source { header, ..self.clone() }.find(known.as_ref())?;
-        match problem.inputs.image {
-            Some(image) => files.with_images_of(image.size),
-            // Each row of a table gets a prediction. A row without a time has no place in a series.
-            None if transform.time.is_none() && transform.steps == 1 => Ok(files.with_empty_rows()),
-            None => Ok(files),
-        }
+/// Formats that are stated for this file replace those of training.
+fn with_formats(trained: &Notation, formats: &[String]) -> Notation {
+    match formats {
+        [] => trained.clone(),
+        _ => Notation { stated_dates: formats.to_vec(), dates: Vec::new(), ..trained.clone() },
     }
 }
 
-/// A first row of `0,1,2` or `,0,1,2`. It could be data, so it is only reported.
-fn pandas_header(chunk: &Chunk) -> Option<String> {
-    let cells: Vec<_> =
-        (0..chunk.columns.len()).map(|at| text_of(chunk, at, 0, Form::Text)).collect();
-    let names = cells.strip_prefix(&[String::new()]).unwrap_or(&cells);
-    (names.len() > 1 && names.iter().enumerate().all(|(at, name)| *name == at.to_string())).then(|| format!(
-        "{} looks like a pandas header, but is read as data because training had no header; write the \
-         file with to_csv(header=False, index=False)", chunk.places.name(0)
-    ))
+/// Collects what arranges rows into the windows of a time series.
+#[derive(Default)]
+struct RowOrder {
+    time: Option<usize>,
+    group: Option<usize>,
+    /// The target's column, if its past is an input.
+    past: Option<usize>,
+    notes: Notes,
+    empty_rows: Examples,
 }
 
-fn is_used(column: &&Column) -> bool {
-    !matches!(column.becomes, Becomes::Unused { .. })
+impl RowOrder {
+    fn add(
+        &mut self,
+        chunk: &Chunk,
+        files: &Files,
+        parsers: &[Parser],
+        seen: &[Seen],
+    ) -> Result<(), DataError> {
+        let notes = &mut self.notes;
+        notes.suspects.add(chunk, files);
+        for row in 0..chunk.places.len() {
+            let cell = |column: usize| parsers[column].cell(&chunk.columns[column], row);
+            let is_empty =
+                |cells: &Cells| matches!(cells, Cells::Texts(texts) if texts.get(row).is_empty());
+            if files.header().is_some() && chunk.columns.iter().all(is_empty) {
+                self.empty_rows.add(|| chunk.places.name(row));
+            }
+            if self.past.is_some_and(|past| cell(past).0 == Cell::Missing) {
+                notes.lacking.push((notes.rows + row) as u32);
+            }
+            notes.groups.extend(self.group.map(|at| group_of(cell(at), &parsers[at])));
+            if let Some(at) = self.time {
+                let failed =
+                    || not_a_time(&chunk.places.name(row), cell(at).1, &seen[at], "pass --dates");
+                notes.times.push(parsers[at].value(cell(at)).ok_or_else(failed)?);
+            }
+        }
+        notes.rows += chunk.places.len();
+        Ok(())
+    }
 }
 
 /// What the model is asked, and of a series the row with which each example ends.
@@ -242,44 +271,6 @@ fn examples(
     let ends = rows.push_windows(&Encoded { numbers, categories, pixels }, &series);
     rows.target = target(ends.len());
     (rows, ends)
-}
-
-/// Finds the columns of the transform by name, or by place in a file whose columns have no names.
-fn encoder<'a>(
-    transform: &'a Transform,
-    heads: &[ColumnHead],
-    files: &Files,
-) -> Result<Encoder<'a>, DataError> {
-    let by_name = |name: &str| heads.iter().position(|head| head.name == name);
-    let is_nameless = |column: &Column| column.name == format!("column_{}", column.place);
-    let by_place = names_no_columns(heads) || transform.columns.iter().all(is_nameless);
-    // Without the target every column after it has moved by one.
-    let places: Vec<usize> = transform.columns.iter().map(|column| column.place).collect();
-    let moved = heads.len() == places.len();
-    if by_place && heads.len() > places.len() + 1 {
-        let (path, expected) = (files.name().to_owned(), places.len());
-        let difference = format!("has {} columns, not {expected} and the target as", heads.len());
-        let other = "the data that was learnt from".to_owned();
-        return Err(DataError::Different { path, difference, other });
-    }
-    let place = |name: &str, place: usize| match by_place {
-        false => by_name(name),
-        true if moved => places.iter().position(|other| *other == place),
-        true => Some(place).filter(|place| *place < heads.len()),
-    };
-    Encoder::new(transform, heads, place).map_err(|missing| {
-        let (path, names) = (files.name().to_owned(), listed(&missing));
-        let hint = match files.format() {
-            Format::JsonLines => "; null stands for a missing value",
-            _ => "",
-        };
-        DataError::MissingColumns { path, names, hint }
-    })
-}
-
-/// Whether the names only say where columns are.
-fn names_no_columns(heads: &[ColumnHead]) -> bool {
-    heads.iter().enumerate().all(|(at, head)| head.name == format!("column_{at}"))
 }
 
 /// A cell as in the file.

@@ -1,5 +1,5 @@
-//! Data files that come alone in a ZIP archive, as web sites hand them out. NumPy's archives stay
-//! as they are.
+//! Data files that come alone in a ZIP archive, as web sites hand them out. NumPy's archives and
+//! xlsx workbooks stay as they are.
 
 use crate::archive;
 use crate::array_reader::Data;
@@ -9,15 +9,21 @@ use crate::input;
 use rawzip::RangeReader;
 use std::fs::File;
 use std::io::{self, Read};
-use std::sync::Arc;
 use tempfile::NamedTempFile;
 
 const MARK: &[u8] = b"PK\x03\x04";
 
+const WORKBOOK: &str = "xl/workbook.xml";
+
+pub(crate) fn is_workbook(file: &DataFile) -> bool {
+    let members = input::open(file).ok().and_then(|file| archive::members(file).ok());
+    members.is_some_and(|members| members.iter().any(|(name, _)| name == WORKBOOK))
+}
+
 /// The file in the archive `file`, copied to a temporary one; `file` itself if it is no archive.
 ///
 /// # Errors
-/// An Excel workbook, which is an archive, too; several files in one archive.
+/// Several files in one archive.
 pub(crate) fn unzip(file: DataFile) -> Result<DataFile, DataError> {
     let mut start = Vec::new();
     let read = input::open(&file)?.take(MARK.len() as u64).read_to_end(&mut start);
@@ -32,21 +38,21 @@ pub(crate) fn unzip(file: DataFile) -> Result<DataFile, DataError> {
     };
     archive::verify(input::open(&file)?).map_err(packed)?;
     let mut members = archive::members(input::open(&file)?).map_err(packed)?;
-    if members.iter().any(|(name, _)| name.ends_with(".npy")) {
+    if members.iter().any(|(name, _)| name.ends_with(".npy") || name == WORKBOOK) {
         return Ok(file);
     }
     let foreign =
         |kind, expected| Err(DataError::Foreign { path: file.name.to_string(), kind, expected });
-    if members.iter().any(|(name, _)| name == "xl/workbook.xml") {
-        return foreign("an Excel workbook", "it saved as \"CSV UTF-8\"");
+    if members.iter().any(|(name, _)| name == "xl/workbook.bin" || name == "content.xml") {
+        return foreign("an xlsb or OpenDocument file", "it saved as xlsx or CSV");
     }
     // Folders have entries of their own, and so has what only a Mac understands.
     members.retain(|(name, _)| !name.ends_with('/') && !name.starts_with("__MACOSX"));
     let (Some((name, data)), true) = (members.pop(), members.is_empty()) else {
         return foreign("a ZIP archive of several files", "one data file, or the folder unpacked");
     };
-    let path = copy(data).map_err(packed)?.into_temp_path();
-    Ok(DataFile::temporary(&format!("{}/{name}", file.name), Arc::new(path)))
+    Ok(DataFile { name: format!("{}/{name}", file.name).into(), ..file.clone() }
+        .with_content(copy(data).map_err(packed)?))
 }
 
 fn copy(data: Data) -> io::Result<NamedTempFile> {
@@ -78,8 +84,9 @@ mod tests {
             let files: Vec<_> = names.iter().map(|name| (*name, b"a\n1\n".to_vec())).collect();
             Folder::with(&[("t.zip", &zip(&files, true))]).mistake("t.zip")
         };
-        let expected = "t.zip: is an Excel workbook, expected it saved as \"CSV UTF-8\"";
-        assert_eq!(told(&["[Content_Types].xml", "xl/workbook.xml"]), expected);
+        assert!(
+            told(&["[Content_Types].xml", "xl/workbook.xml"]).starts_with("t.zip: damaged xlsx")
+        );
         assert!(told(&["1.csv", "2.csv"]).starts_with("t.zip: is a ZIP archive of several files"));
         assert!(told(&[]).starts_with("t.zip: "));
     }

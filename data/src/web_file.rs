@@ -4,18 +4,18 @@
 
 use crate::data_file::DataFile;
 use crate::error::DataError;
-use crate::web_client::{get, header};
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use wallaby_http::{Payload, Request, Response, header, redacted};
 
 /// How often a download may break off without a byte received.
 const TRIES: u32 = 2;
 
-/// The addresses whose files are known to be new enough.
-static ASKED: Mutex<Option<HashSet<String>>> = Mutex::new(None);
+/// The URLs that this process has requested, and why a cached copy stands in for one.
+static ASKED: Mutex<BTreeMap<String, Option<String>>> = Mutex::new(BTreeMap::new());
 
 /// Whether a path is an address in the web or in an object store.
 pub(crate) fn is_address(path: &str) -> bool {
@@ -42,30 +42,23 @@ pub(crate) fn fetch(address: &str) -> Result<DataFile, DataError> {
         None => (address, None),
     };
     let failed = |error: io::Error| DataError::Download {
-        address: public(address),
+        address: redacted(address),
         reason: error.to_string(),
     };
     let mut asked = ASKED.lock().unwrap_or_else(PoisonError::into_inner);
-    let asked = asked.get_or_insert_default();
     let cached = Cached::of(address, &cache_folder()).map_err(failed)?;
-    if !(asked.contains(address) && cached.whole.is_file()) {
-        cached.renew(&signed(address).map_err(failed)?).map_err(failed)?;
-        asked.insert(address.to_owned());
+    if !(asked.contains_key(address) && cached.whole.is_file()) {
+        let stale = cached.renew(&signed(address).map_err(failed)?).map_err(failed)?;
+        asked.insert(address.to_owned(), stale);
     }
-    Ok(DataFile { part, ..DataFile::named(&public(address), cached.whole) })
-}
-
-/// An address without what may be secret: a password, or a key behind the question mark.
-fn public(address: &str) -> String {
-    let address = address.split('?').next().unwrap_or_default();
-    match address.split_once("://") {
-        Some((scheme, rest)) => {
-            let end = rest.find('/').unwrap_or(rest.len());
-            let start = rest[..end].rfind('@').map_or(0, |at| at + 1);
-            format!("{scheme}://{}", &rest[start..])
-        }
-        None => address.to_owned(),
-    }
+    let name = redacted(address);
+    let warning = |why| {
+        format!(
+            "{name} cannot be downloaded ({why}); a cached copy is read, which may be out of date"
+        )
+    };
+    let warnings = asked[address].iter().map(warning).collect();
+    Ok(DataFile { part, warnings, ..DataFile::named(&name, cached.whole) })
 }
 
 /// Where programs keep what they can fetch again.
@@ -90,7 +83,7 @@ impl Cached {
     pub(crate) fn of(address: &str, folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let hash = blake3::hash(address.as_bytes()).to_hex();
-        let public = public(address);
+        let public = redacted(address);
         let name = public.rsplit('/').next().unwrap_or_default();
         let allowed = |letter: char| if letter.is_alphanumeric() { letter } else { '-' };
         let name = name.split('.').map(|word| word.chars().map(allowed).collect::<String>());
@@ -99,27 +92,35 @@ impl Cached {
         Ok(Self { partial: beside(&whole, "part"), whole })
     }
 
-    /// Fetches the file unless the server says that it has not changed; one that does not answer
-    /// leaves it as it is.
-    pub(crate) fn renew(&self, address: &str) -> io::Result<()> {
+    /// Downloads the file unless it is unchanged. If that fails and an earlier copy stands in,
+    /// returns the reason.
+    pub(crate) fn renew(&self, address: &str) -> io::Result<Option<String>> {
         let lock = File::create(beside(&self.whole, "lock"))?;
         lock.lock()?;
-        let mut tries = 0;
+        let (mut tries, mut furthest) = (0, length(&self.partial));
         loop {
-            let before = length(&self.partial);
-            match self.ask(address) {
-                Ok(()) => return Ok(()),
-                Err(_) if length(&self.partial) > before => tries = 0,
+            let response = match self.request(address) {
+                Ok(response) => response,
                 Err(error) if error.kind() == ErrorKind::NotFound => return Err(error),
-                Err(_) if self.whole.is_file() && before == 0 => return Ok(()),
+                // With a partial download, the copy is known to be out of date.
+                Err(error) if self.whole.is_file() && length(&self.partial) == 0 => {
+                    return Ok(Some(error.to_string()));
+                }
+                Err(error) => return Err(error),
+            };
+            match self.receive(response) {
+                Ok(()) => return Ok(None),
+                Err(_) if length(&self.partial) > furthest => {
+                    (tries, furthest) = (0, length(&self.partial));
+                }
                 Err(error) if tries == TRIES => return Err(error),
                 Err(_) => tries += 1,
             }
         }
     }
 
-    /// One question and its answer.
-    fn ask(&self, address: &str) -> io::Result<()> {
+    /// Requests the file, its missing end, or whether it has changed.
+    fn request(&self, url: &str) -> io::Result<Response> {
         let mark = |path: &Path| {
             fs::read_to_string(beside(path, "mark")).ok().filter(|mark| !mark.is_empty())
         };
@@ -132,20 +133,28 @@ impl Cached {
             let is_date = !mark.ends_with('"');
             headers.push((if is_date { "if-modified-since" } else { "if-none-match" }, mark));
         }
-        let answer = get(address, &headers)?;
+        let request = Request { method: "GET", url, headers: &headers, payload: Payload::Empty };
+        let response = request.send().map_err(io::Error::other)?;
+        match response.status().as_u16() {
+            200 | 206 | 304 | 416 => Ok(response),
+            404 | 410 => Err(io::Error::new(ErrorKind::NotFound, "there is no such file")),
+            _ => Err(io::Error::other(format!("HTTP {}", response.status()))),
+        }
+    }
+
+    fn receive(&self, answer: Response) -> io::Result<()> {
+        let have = length(&self.partial);
         let range = format!("bytes {have}-");
         let start = match answer.status().as_u16() {
             200 => 0,
+            304 => return Ok(()),
             206 if header(&answer, "content-range").is_some_and(|it| it.starts_with(&range)) => {
                 have
             }
-            206 | 416 => {
+            _ => {
                 fs::remove_file(&self.partial)?;
                 return Err(io::Error::other("the server sends another part than asked for"));
             }
-            304 => return Ok(()),
-            404 | 410 => return Err(io::Error::new(ErrorKind::NotFound, "there is no such file")),
-            status => return Err(io::Error::other(format!("the server answers {status}"))),
         };
         let mark = header(&answer, "etag").or(header(&answer, "last-modified"));
         fs::write(beside(&self.partial, "mark"), mark.unwrap_or_default())?;

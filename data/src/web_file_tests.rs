@@ -1,28 +1,11 @@
 //! Downloads from a server that answers as the test says, and tells what it was asked.
 
 use super::*;
-use std::io::Write;
-use std::net::TcpListener;
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
-/// Gives each question the next answer; afterwards nobody listens.
-fn serve(answers: &[&str]) -> (String, JoinHandle<Vec<String>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = format!("http://{}/data/t.csv?key=1", listener.local_addr().unwrap());
-    let answers: Vec<String> = answers.iter().map(|answer| (*answer).to_owned()).collect();
-    let answer = move |answer: String| {
-        let mut stream = listener.accept().unwrap().0;
-        let (mut question, mut byte) = (Vec::new(), [0]);
-        while !question.ends_with(b"\r\n\r\n") {
-            stream.read_exact(&mut byte).unwrap();
-            question.push(byte[0]);
-        }
-        let answer =
-            answer.replacen('|', "\r\nconnection: close\r\n\r\n", 1).replace(" / ", "\r\n");
-        stream.write_all(format!("HTTP/1.1 {answer}").as_bytes()).unwrap();
-        String::from_utf8(question).unwrap().to_ascii_lowercase()
-    };
-    (address, thread::spawn(move || answers.into_iter().map(answer).collect()))
+fn serve(responses: &[&str]) -> (String, JoinHandle<Vec<String>>) {
+    let (origin, server) = wallaby_http::testing::serve(responses);
+    (format!("{origin}/data/t.csv?key=1"), server)
 }
 
 fn cached(address: &str, folder: &Path) -> Cached {
@@ -46,7 +29,7 @@ fn a_file_is_fetched_again_only_if_it_has_changed() {
     assert!(!questions[0].contains("if-none-match"));
     assert!(questions[1].contains("if-none-match: \"1\"\r\n"));
     // Nobody listens any more, so the file stays.
-    file.renew(&address).unwrap();
+    assert!(file.renew(&address).unwrap().is_some());
     assert_eq!(fs::read_to_string(&file.whole).unwrap(), "a\n2\n");
 }
 
@@ -65,12 +48,22 @@ fn a_download_that_breaks_off_goes_on_where_it_stopped() {
 }
 
 #[test]
-fn what_a_server_refuses_is_told_without_secrets() {
+fn a_missing_file_is_an_error() {
     let (address, _server) = serve(&["404 Not Found / content-length: 0|"]);
     let folder = tempfile::tempdir().unwrap();
     let error = cached(&address, folder.path()).renew(&address).unwrap_err();
     assert_eq!(error.to_string(), "there is no such file");
-    assert_eq!(public("https://ann:word@host/a@b.csv?key=1"), "https://host/a@b.csv");
+}
+
+#[test]
+fn a_cached_copy_stands_in_with_the_reason() {
+    let (address, _server) =
+        serve(&["403 Forbidden|", "429 Busy|", "200 OK|a\n1\n", "403 Forbidden|"]);
+    let folder = tempfile::tempdir().unwrap();
+    let file = cached(&address, folder.path());
+    assert_eq!(file.renew(&address).unwrap_err().to_string(), "HTTP 403 Forbidden");
+    assert_eq!(file.renew(&address).unwrap(), None);
+    assert_eq!(file.renew(&address).unwrap().unwrap(), "HTTP 403 Forbidden");
 }
 
 #[test]

@@ -486,15 +486,30 @@ class Best:
             self.study._ask("predict", "--data", path, "--rows", rows)
             return Rows(rows, python["data"], 0, lambda done, of: None)
 
-    def predict(self, data: Any) -> Any:
-        """Answers for new rows: a file, or a DataFrame or an array with the columns of the study's data."""
+    def predict(self, data: Any, **options: Union[str, bool, list[str]]) -> Any:
+        """Predictions for a file, or for a DataFrame or array with the training columns.
+
+        `options` describe a file, as the flags of `wallaby predict` do: `decimal=","`, `dates`,
+        `encoding`, `sheet`, `delimiter`, `header`, `quoting`.
+        """
+        flags = [
+            f"--{name}={str(value).lower() if isinstance(value, bool) else value}"
+            for name, values in options.items()
+            for value in (values if isinstance(values, list) else [values])
+        ]
         with _as_file(data) as path:
-            answers = self.study._ask("predict", "--data", path)
+            answers = self.study._ask("predict", "--raw", "--data", path, *flags)
+        rows = csv.DictReader(io.StringIO(answers))
         try:
             pandas = importlib.import_module("pandas")
         except ImportError:
-            return list(csv.DictReader(io.StringIO(answers)))
-        return pandas.read_csv(io.StringIO(answers))
+            return list(rows)
+        labels = [name.removeprefix("probability_") for name in (rows.fieldnames or [])[1:]]
+        # Labels such as 007, 3.10 and None stay text.
+        typed = r"-?(0|[1-9]\d*)(\.\d*[1-9])?|true|false"
+        are_typed = all(re.fullmatch(typed, label, re.IGNORECASE) for label in labels)
+        dtype = None if are_typed else {"class": str}
+        return pandas.read_csv(io.StringIO(answers), dtype=dtype, keep_default_na=False)
 
     def __repr__(self) -> str:
         return f"{self.metric} {self.value:.4g} by trial {self.trial} with {self.config}"

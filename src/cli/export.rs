@@ -7,7 +7,7 @@ use crate::progress::Progress;
 use crate::ranking;
 use crate::recorded::{Recorded, facts_of};
 use crate::results::{final_state, write_best};
-use crate::sheet::Sheet;
+use crate::sheet::{Formulas, Sheet};
 use crate::trackers::{Mlflow, TENSORBOARD, TensorBoard, mlflow_server, retell};
 use crate::whole_file::write_out;
 use clap::{Args, ValueEnum};
@@ -44,6 +44,8 @@ pub(super) struct ExportArgs {
     /// Print what was written as a JSON array of objects: table, path, rows, bytes
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    formulas: Formulas,
 }
 
 /// The formats.
@@ -71,9 +73,9 @@ impl Format {
         }
     }
 
-    fn bytes(self, name: &str, sheet: &Sheet) -> Result<Vec<u8>, Error> {
+    fn bytes(self, name: &str, sheet: &Sheet, formulas: Formulas) -> Result<Vec<u8>, Error> {
         match self {
-            Format::Csv => Ok(sheet.to_csv()),
+            Format::Csv => Ok(sheet.to_csv_with(formulas)),
             Format::Json => Ok(sheet.to_json().into_bytes()),
             Format::Parquet => sheet.to_parquet(name).map_err(Error::Unexpected),
             Format::Tensorboard | Format::Mlflow => unreachable!("these are no tables"),
@@ -120,7 +122,7 @@ pub(super) fn export(args: &ExportArgs) -> Outcome {
     let mut written = Vec::new();
     for (name, sheet) in &tables {
         let path = folder.join(format!("{name}.{}", args.format.extension()));
-        let bytes = args.format.bytes(name, sheet)?;
+        let bytes = args.format.bytes(name, sheet, args.formulas)?;
         write_out(&path, &bytes)?;
         let rows = sheet.rows.len();
         if !args.json {

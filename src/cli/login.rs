@@ -10,7 +10,7 @@ use console::Term;
 use serde_json::Value as Json;
 use std::io::IsTerminal;
 use std::path::PathBuf;
-use wallaby_data::ask;
+use wallaby_http::ask;
 
 /// Use a cluster with a token, without its secret
 #[derive(Debug, Args)]

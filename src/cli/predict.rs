@@ -2,11 +2,12 @@
 
 use super::{Outcome, RunPath, read_run, report, show_bytes};
 use crate::error::{Code, Error};
-use crate::predict::{predict as answers_for, rows_for};
+use crate::predict::{Input, predict as answers_for, rows_for};
+use crate::sheet::Formulas;
 use crate::whole_file::write_out;
 use clap::Args;
 use std::path::{Path, PathBuf};
-use wallaby_data::{ColumnRef, Source};
+use wallaby_data::{ColumnRef, Source, Stated, delimiter_named, is_date_form};
 use wallaby_train::Registry;
 
 /// Predict the target for the rows of a file, with the best model of a run
@@ -36,21 +37,72 @@ pub(super) struct PredictArgs {
     /// The file for the predictions [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    #[command(flatten)]
+    formulas: Formulas,
+    /// The decimal mark of numbers such as 1.234 in this file
+    #[arg(long, value_name = "MARK", value_parser = [".", ","])]
+    decimal: Option<String>,
+    /// A date format of this file, such as %m/%d/%Y; may be repeated
+    #[arg(long, value_name = "FORMAT", value_parser = date_format)]
+    dates: Vec<String>,
+    /// The encoding of this file, if it is not UTF-8
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+    /// The sheet of an xlsx workbook
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+    /// The delimiter of this file
+    #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
+    delimiter: Option<char>,
+    /// Whether this file has a header
+    #[arg(long, value_name = "BOOL")]
+    header: Option<bool>,
+    /// Whether double quotes enclose cells in this file
+    #[arg(long, value_name = "BOOL")]
+    quoting: Option<bool>,
+}
+
+fn date_format(text: &str) -> Result<String, &'static str> {
+    is_date_form(text)
+        .then(|| text.to_owned())
+        .ok_or("expected a strftime format with a year, such as %d.%m.%Y")
+}
+
+fn delimiter(text: &str) -> Result<char, &'static str> {
+    delimiter_named(text).ok_or("expected one character, or `tab`")
+}
+
+impl PredictArgs {
+    fn input(&self) -> Input {
+        let source = Source {
+            encoding: self.encoding.clone(),
+            sheet: self.sheet.clone(),
+            delimiter: self.delimiter,
+            header: self.header,
+            quoting: self.quoting,
+            ..Source::at(&self.data)
+        };
+        let decimal = self.decimal.as_ref().and_then(|mark| mark.chars().next());
+        Input {
+            source,
+            stated: Stated { decimal, dates: self.dates.clone(), trained_decimal: None },
+        }
+    }
 }
 
 pub(super) fn predict(args: &PredictArgs, registry: &Registry) -> Outcome {
     refuse_the_rows_themselves(args)?;
     let recorded = read_run(&args.path)?;
     if let Some(path) = &args.rows {
-        write_out(path, &rows_for(&recorded, registry, &Source::at(&args.data))?)?;
+        write_out(path, &rows_for(&recorded, registry, &args.input(), report)?)?;
         return Ok(Code::Done);
     }
     let keep: Vec<ColumnRef> = args.keep.iter().map(|name| ColumnRef::from(&**name)).collect();
-    let answers = answers_for(&recorded, registry, &Source::at(&args.data), &keep, report)?;
+    let answers = answers_for(&recorded, registry, &args.input(), &keep, report)?;
     match &args.out {
-        None => show_bytes(&answers.to_csv()),
+        None => show_bytes(&answers.to_csv(args.formulas)),
         Some(path) => {
-            write_out(path, &answers.to_csv())?;
+            write_out(path, &answers.to_csv(args.formulas))?;
             report(&format!("{} rows answered in {}", answers.rows(), path.display()));
         }
     }

@@ -5,7 +5,7 @@ use crate::error::{Code, Error};
 use crate::filter::Filter;
 use crate::ranking::{self, is_about, short};
 use crate::recorded::Recorded;
-use crate::sheet::{Cell, Sheet};
+use crate::sheet::{Cell, Formulas, Sheet};
 use crate::table::aligned;
 use clap::Args;
 use wallaby_core::policy::Population;
@@ -45,6 +45,8 @@ pub(crate) struct TrialsArgs {
     /// Print all columns as CSV
     #[arg(long, conflicts_with = "json")]
     csv: bool,
+    #[command(flatten)]
+    formulas: Formulas,
 }
 
 pub(super) fn trials(args: &TrialsArgs) -> Outcome {
@@ -71,7 +73,7 @@ pub(super) fn text(args: &TrialsArgs, recorded: &Recorded) -> Result<String, Err
     }
     Ok(match (args.json, args.csv) {
         (true, _) => sheet.to_json(),
-        (_, true) => String::from_utf8_lossy(&sheet.to_csv()).into_owned(),
+        (_, true) => String::from_utf8_lossy(&sheet.to_csv_with(args.formulas)).into_owned(),
         _ => table(sheet, &recorded.study.creation.spec),
     })
 }

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use wallaby_core::spec::PARTITIONS;
 use wallaby_data::{
-    ColumnRef, DataError, DataSpec, Format, HeldBack, KindName, ScalingKind, Source, TaskKind,
-    delimiter_named, is_date_form,
+    ColumnRef, DataError, DataSpec, Format, HeldBack, KindName, Problem, ScalingKind, Source,
+    TaskKind, Transform, delimiter_named, is_date_form, is_encoding,
 };
 
 /// The words for tasks.
@@ -86,6 +86,13 @@ impl DataSection {
         }
     }
 
+    /// Reads the data through a stored study's transform, if inference has changed since it was fitted.
+    pub(crate) fn pin_transform(&mut self, problem: Problem, transform: Transform) {
+        if transform.is_legacy() && !self.is_absent() {
+            self.spec.stored = Some(Box::new((problem, transform)));
+        }
+    }
+
     /// The first key that is not the same.
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
         let (ours, theirs) = (self.canonical(), other.canonical());
@@ -129,14 +136,7 @@ pub(super) fn check(
             let problem = format!("says nothing where model.{program} reads data of its own");
             report.add(node.origin, "data", None, problem, None);
         }
-        let nowhere = Source {
-            path: String::new(),
-            folder: PathBuf::from(folder),
-            format: None,
-            header: None,
-            delimiter: None,
-            size: None,
-        };
+        let nowhere = Source { folder: PathBuf::from(folder), ..Source::default() };
         return DataSection { spec: DataSpec::of(nowhere), given: Map::new() };
     }
     section.refuse_unknown(report);
@@ -199,6 +199,13 @@ fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {
         header: section.get("header").and_then(|field| field.flag(report)),
         delimiter: section.get("delimiter").and_then(|field| delimiter(&field, report)),
         size: section.get("size").and_then(|field| size(&field, report)),
+        encoding: section.get("encoding").and_then(|field| encoding(&field, report)),
+        sheet: section
+            .get("sheet")
+            .and_then(|field| field.text("the name of a sheet", report))
+            .map(str::to_owned),
+        quoting: section.get("quoting").and_then(|field| field.flag(report)),
+        legacy: false,
     }
 }
 
@@ -338,6 +345,19 @@ fn delimiter(field: &Field<'_>, report: &mut Report) -> Option<char> {
     }
     field.wrong("expected one ASCII character, no quote and no line break", report);
     None
+}
+
+fn encoding(field: &Field<'_>, report: &mut Report) -> Option<String> {
+    match &field.node.content {
+        Content::Text(name) if is_encoding(name) => Some(name.clone()),
+        _ => {
+            field.wrong(
+                "expected an encoding such as \"windows-1252\", \"shift_jis\" or \"utf-16\"",
+                report,
+            );
+            None
+        }
+    }
 }
 
 /// One form, or a list of them.

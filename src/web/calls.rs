@@ -22,6 +22,7 @@ const FILE: Field = field(
 
 const ROWS: Field =
     field("rows", Kind::Input, "Rows as CSV with a header; the target may be missing");
+const RAW: Field = field("raw", Kind::Switch, "Exact cells, without escaping spreadsheet formulas");
 
 const DATA_OF: Field = field(
     "data_of",
@@ -113,13 +114,16 @@ pub(super) static CALLS: [Call; 39] = [
             Answer::Said,
         )
     },
-    question(
-        "tabulateTrials",
-        "/studies/{study}/table",
-        "The trials as CSV",
-        "trials {study} --csv",
-        Answer::Text,
-    ),
+    Call {
+        fields: &[RAW],
+        ..question(
+            "tabulateTrials",
+            "/studies/{study}/table",
+            "The trials as CSV",
+            "trials {study} --csv",
+            Answer::Text,
+        )
+    },
     question(
         "readLog",
         "/studies/{study}/trials/{trial}/log",
@@ -250,6 +254,11 @@ pub(super) static CALLS: [Call; 39] = [
         fields: &[
             ROWS,
             field("keep", Kind::Text, "Columns that the answer repeats, with commas between them"),
+            field("decimal", Kind::Word(&[".", ","]), "The decimal mark of numbers such as 1.234"),
+            field("dates", Kind::Text, "The date format of the rows, such as %m/%d/%Y"),
+            field("header", Kind::Bool, "Whether the rows have a header"),
+            field("quoting", Kind::Bool, "Whether double quotes enclose cells"),
+            RAW,
         ],
         ..order(
             "predict",

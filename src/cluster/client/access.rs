@@ -156,7 +156,7 @@ async fn ask(
 ) -> Result<Answer, LinkError> {
     let headers = [("Authorization", format!("Bearer {token}"))];
     let (method, whole) = (method.to_string(), format!("{address}{path}"));
-    let asking = move || wallaby_data::ask(&method, &whole, &headers, body, length);
+    let asking = move || wallaby_http::ask(&method, &whole, &headers, body, length);
     let answer = tokio::task::spawn_blocking(asking).await;
     let address = address.to_owned();
     let (parts, body) = match answer {

@@ -52,7 +52,7 @@ fn of_the_data() {
     let cases = [
         (
             "format = 'cvs'",
-            "data.format = \"cvs\": expected one of csv, parquet, jsonl, numpy, idx, images; did you mean \"csv\"?",
+            "data.format = \"cvs\": expected one of csv, parquet, jsonl, numpy, idx, images, xlsx; did you mean \"csv\"?",
         ),
         ("header = 'yes'", "data.header = \"yes\": expected true or false"),
         ("validation = 1", &format!("data.validation = 1: {share}")),

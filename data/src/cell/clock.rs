@@ -1,0 +1,133 @@
+//! The time of day within a date, with its UTC offset. A time without an offset is taken as UTC.
+
+use super::date::Spans;
+
+/// Hours east of UTC: the zones of RFC 2822, and others whose abbreviation has one meaning.
+const ZONES: [(&str, i32); 17] = [
+    ("Z", 0),
+    ("UTC", 0),
+    ("GMT", 0),
+    ("EST", -5),
+    ("EDT", -4),
+    ("CST", -6),
+    ("CDT", -5),
+    ("MST", -7),
+    ("MDT", -6),
+    ("PST", -8),
+    ("PDT", -7),
+    ("CET", 1),
+    ("CEST", 2),
+    ("EET", 2),
+    ("EEST", 3),
+    ("JST", 9),
+    ("KST", 9),
+];
+
+pub(super) struct Time {
+    /// Since midnight UTC of the date beside it.
+    pub(super) seconds: f64,
+    pub(super) fraction: f64,
+    /// The first byte after it.
+    pub(super) end: usize,
+}
+
+/// Reads the time that starts at byte `start`.
+pub(super) fn parse(text: &str, start: usize, spans: Spans<'_>) -> Option<Time> {
+    let mut cursor = Cursor { text, at: start, spans };
+    let follows_t = text[..start].ends_with(['T', 't']);
+    let hour = cursor.field("", None)?;
+    let hour_span = start..cursor.at;
+    let separator =
+        [":", "."].into_iter().find(|it| cursor.rest().starts_with(it)).or(follows_t.then_some(""));
+    let minute = separator.and_then(|it| cursor.field(it, Some("%M")));
+    let second = minute.and(separator).and_then(|it| cursor.field(it, Some("%S")));
+    let fraction = second.and_then(|_| cursor.fraction()).unwrap_or(0.0);
+    let half = cursor.word(&[("AM", 0), ("PM", 12), ("a.m.", 0), ("p.m.", 12)], Some("%p"));
+    (cursor.spans)(hour_span, if half.is_some() { "%I" } else { "%H" });
+    let hour = match half {
+        Some(half) if hour <= 12 => hour % 12 + half,
+        None if minute.is_some() || follows_t => hour,
+        _ => return None,
+    };
+    let (minute, second) = (minute.unwrap_or(0), second.unwrap_or(0));
+    // Unix time has no leap seconds.
+    let local = 3600 * hour + 60 * minute + second.min(59);
+    let seconds = f64::from(local - cursor.offset()?);
+    (local <= 86_400 && minute < 60 && second <= 60).then_some(Time {
+        seconds,
+        fraction,
+        end: cursor.at,
+    })
+}
+
+struct Cursor<'a, 's> {
+    text: &'a str,
+    at: usize,
+    spans: Spans<'s>,
+}
+
+impl<'a> Cursor<'a, '_> {
+    fn rest(&self) -> &'a str {
+        &self.text[self.at..]
+    }
+
+    /// Consumes `length` bytes of `from`, which is a suffix of the text.
+    fn take(&mut self, from: &str, length: usize, role: Option<&'static str>) {
+        self.at = self.text.len() - from.len() + length;
+        if let Some(role) = role {
+            (self.spans)(self.at - length..self.at, role);
+        }
+    }
+
+    /// One or two digits after `separator`.
+    fn field(&mut self, separator: &str, role: Option<&'static str>) -> Option<i32> {
+        let rest = self.rest().strip_prefix(separator)?;
+        let length = rest.bytes().take(2).take_while(u8::is_ascii_digit).count();
+        rest[..length].parse().ok().inspect(|_| self.take(rest, length, role))
+    }
+
+    fn fraction(&mut self) -> Option<f64> {
+        let digits = self.rest().strip_prefix(['.', ','])?;
+        let length = digits.bytes().take_while(u8::is_ascii_digit).count();
+        let used = length.min(9);
+        let value: u32 = digits[..used].parse().ok()?;
+        self.take(self.rest(), 1 + length, Some("%.f"));
+        Some(f64::from(value) / f64::from(10u32.pow(used as u32)))
+    }
+
+    fn word(&mut self, words: &[(&str, i32)], role: Option<&'static str>) -> Option<i32> {
+        let rest = Some(self.rest().trim_start()).filter(|it| !it.is_empty())?;
+        let (word, value) = words.iter().find(|(word, _)| {
+            rest.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word))
+        })?;
+        self.take(rest, word.len(), role);
+        Some(*value)
+    }
+
+    /// Seconds east of UTC; `None` if the offset is malformed.
+    fn offset(&mut self) -> Option<i32> {
+        let zone = self.word(&ZONES, None);
+        let rest = self.rest().trim_start();
+        let Some(digits) = rest.strip_prefix(['+', '-', '−']) else {
+            zone.inspect(|_| self.skip_zone_name());
+            return Some(3600 * zone.unwrap_or(0));
+        };
+        self.take(digits, 0, None);
+        let hours = self.field("", None)?;
+        let minutes = self.field(":", None).or_else(|| self.field("", None)).unwrap_or(0);
+        self.take(rest, rest.len() - self.rest().len(), Some("%z"));
+        self.skip_zone_name();
+        let sign = if rest.starts_with('+') { 1 } else { -1 };
+        (hours < 24 && minutes < 60).then_some(sign * (3600 * hours + 60 * minutes))
+    }
+
+    /// After an offset, `[Europe/Paris]`, `(Central European Time)` and `IST` add nothing.
+    fn skip_zone_name(&mut self) {
+        let rest = self.rest().trim_start();
+        if rest.starts_with(['[', '(']) && rest.ends_with([']', ')'])
+            || rest.bytes().all(|it| it.is_ascii_uppercase())
+        {
+            self.at = self.text.len();
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Infers from the target column whether the task is classification or regression.
+
+use crate::format::Format;
+use crate::look::Look;
+use crate::mistake::{Mistake, counted, grouped};
+use crate::odd_cells::{Expected, odd_cells};
+use crate::seen::Seen;
+use crate::spec::{DataSpec, TaskKind};
+
+/// Whole numbers are classes if there are at most so many.
+const CLASSES_MAX: usize = 100;
+
+/// Texts are labels if there are at most so many, unless the study says that they are.
+const LABELS_MAX: usize = 1_000;
+
+/// More integer values than this may well be a count.
+const DOUBTFUL_CLASSES: usize = 10;
+
+const CLASSES: &str = "data.task = \"classification\"";
+
+/// What is learnt, and why.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TaskSeen {
+    pub(crate) task: TaskKind,
+    pub(crate) why: String,
+}
+
+pub(crate) fn task(
+    spec: &DataSpec,
+    look: &Look,
+    target: &Seen,
+    mistakes: &mut Vec<Mistake>,
+    remarks: &mut Vec<String>,
+) -> Option<TaskSeen> {
+    let name = &target.head.name;
+    let rows = counted(target.missing, "row has", "rows have");
+    // Among numbers it is no class.
+    let kept = target.missing_word.as_ref().filter(|_| 2 * target.texts > target.filled());
+    let kept = kept.map(|word| format!("data.present = [{word:?}] takes {word:?} for a word"));
+    if target.missing > 0 && target.missing <= target.filled() {
+        let kept = kept.as_ref().map_or_else(String::new, |kept| format!("; {kept}"));
+        remarks.push(format!("{rows} no target (column {name}) and are left out{kept}"));
+    }
+    if target.missing > target.filled() {
+        let problem = format!("{rows} no target (column {name}), more than all others");
+        let kept = kept.map_or_else(String::new, |kept| format!("; {kept}"));
+        let advice = format!("expected a target in most rows{kept}");
+        mistakes.push(Mistake::new(problem, &target.first_missing, advice));
+        return None;
+    }
+    if target.filled() > 0 && target.is_constant() && look.notes.labels.len() == Some(1) {
+        let problem = format!("column {name}, the target, is the same in every row");
+        mistakes.push(Mistake::new(problem, &[], "expected two different values".to_owned()));
+        return None;
+    }
+    let labels = look.notes.labels.len();
+    let seen = |task, why: &str| Some(TaskSeen { task, why: why.to_owned() });
+    match spec.task {
+        Some(TaskKind::Regression) => {
+            mistakes.extend(odd_cells(target, Expected::NumbersOrFlags, CLASSES));
+            seen(TaskKind::Regression, "the study says so")
+        }
+        Some(TaskKind::Classification) if labels.is_some() => {
+            seen(TaskKind::Classification, "the study says so")
+        }
+        Some(TaskKind::Classification) => {
+            mistakes.push(too_many_labels(target, "more than 65,536"));
+            None
+        }
+        None if look.rows.data().format() == Format::Images && labels.is_some() => {
+            seen(TaskKind::Classification, "each folder is a class")
+        }
+        None if is_numeric(target, labels) => {
+            mistakes.extend(odd_cells(target, Expected::Numbers, CLASSES));
+            Some(task_of_numbers(target, labels))
+        }
+        None if target.flags == target.filled() => {
+            seen(TaskKind::Classification, "its cells are true or false")
+        }
+        None => match labels {
+            Some(labels) if labels <= LABELS_MAX && 2 * labels <= look.notes.rows.max(4) => {
+                seen(TaskKind::Classification, &format!("its cells are {labels} different words"))
+            }
+            Some(labels) => {
+                mistakes.push(too_many_labels(target, &grouped(labels as u64)));
+                None
+            }
+            None => {
+                mistakes.push(too_many_labels(target, "more than 65,536"));
+                None
+            }
+        },
+    }
+}
+
+/// Mostly numbers, and too varied for the other cells to be classes like `5+`.
+fn is_numeric(target: &Seen, labels: Option<usize>) -> bool {
+    let is_varied = !target.is_whole || labels.is_none_or(|it| it > 2 * DOUBTFUL_CLASSES);
+    !target.holds_codes()
+        && (target.is_mostly_numbers() || 2 * target.numbers > target.filled() && is_varied)
+}
+
+/// A target that was inferred to be classes, and may be a quantity.
+pub(crate) fn doubtful_classes(target: &Seen, look: &Look) -> Option<String> {
+    let (name, classes) = (&target.head.name, look.notes.labels.len()?);
+    match odd_cells(target, Expected::Numbers, CLASSES) {
+_ if 2 * Expected::Numbers.fitting(target) <= target.filled() => None,
+Some(Mistake { problem, examples, .. }) => Some(format!(
+"{problem}, such as {}, so the task is classification; for data.task = \"regression\", {}", examples.first()?, Expected::Numbers.fix(target))),
+None => (classes > DOUBTFUL_CLASSES).then(|| format!(
+"the {classes} distinct integers in the target {name} are taken as classes; for a count or \
+             a score, set data.task = \"regression\"")),
+}
+}
+
+fn too_many_labels(target: &Seen, labels: &str) -> Mistake {
+    let problem =
+        format!("column {}, the target, holds {labels} different texts", target.head.name);
+    let advice = "expected numbers, or labels that come up again and again".to_owned();
+    Mistake::new(problem, &target.first_texts.cells, advice)
+}
+
+/// Whole numbers may be classes or values.
+fn task_of_numbers(target: &Seen, labels: Option<usize>) -> TaskSeen {
+    let (low, high) = (target.low, target.high);
+    let classes = |why: String| TaskSeen { task: TaskKind::Classification, why };
+    let values = |why: String| TaskSeen { task: TaskKind::Regression, why };
+    match labels {
+        _ if !target.is_whole => values("its cells are numbers with decimals".to_owned()),
+        Some(2) => classes(format!("its cells are either {low} or {high}")),
+        Some(labels) if labels <= CLASSES_MAX && (0.0..=1.0).contains(&low) => {
+            match labels as f64 == high - low + 1.0 {
+                true => classes(format!("its cells are all whole numbers from {low} to {high}")),
+                false => values(format!("there are gaps in its whole numbers up to {high}")),
+            }
+        }
+        _ => values(format!("its cells are whole numbers from {low} to {high}")),
+    }
+}

@@ -1,0 +1,187 @@
+//! Finds the header and the trained columns in a file to predict, by the training schema and the
+//! file's first row.
+
+use super::text_of;
+use crate::cell::{Cell, Parser};
+use crate::column_ref::listed;
+use crate::error::DataError;
+use crate::files::Files;
+use crate::format::Format;
+use crate::heads::{Index, unnamed};
+use crate::rows::Form;
+use crate::seen::Seen;
+use crate::source::{Hints, Source};
+use crate::transform::{Becomes, Column, Transform};
+use std::collections::{HashMap, HashSet};
+
+pub(super) struct Layout {
+    pub(super) files: Files,
+    /// The position in the file, by position in training.
+    pub(super) positions: HashMap<usize, usize>,
+    pub(super) warnings: Vec<String>,
+    /// Whether columns go by position, with one more than the features.
+    has_spare_column: bool,
+}
+
+impl Layout {
+    pub(super) fn find(
+        source: &Source,
+        transform: &Transform,
+        parser: &Parser,
+    ) -> Result<Self, DataError> {
+        let mut warnings = Vec::new();
+        let files = find_files(source, transform, parser, &mut warnings)?;
+        let (heads, columns) = (files.heads(), &transform.columns);
+        let index = Index::new(heads, columns.iter().map(|it| &*it.name));
+        let has_no_names = heads.iter().enumerate().all(|(at, head)| head.name == unnamed(at));
+        let by_position = has_no_names || columns.iter().all(is_unnamed);
+        let has_index = by_position
+            && !has_no_names
+            && heads.len() > columns.len()
+            && ["column_0", "Unnamed: 0", "index"].contains(&&*heads[0].name);
+        warnings
+            .extend(has_index.then(|| format!("left out: the index column of {}", files.name())));
+        let (offset, width) = (usize::from(has_index), heads.len() - usize::from(has_index));
+        // The past of a series' target is among the columns.
+        let with_target = columns.len() + usize::from(transform.horizon == 0);
+        let is_image = |at: usize| matches!(heads[at].form, Form::Image(_));
+        if by_position
+            && (width > with_target
+                || width < columns.len() && columns.iter().any(|it| !it.is_used()))
+        {
+            let difference =
+                format!("has {width} columns, not {} and the target as", columns.len());
+            return Err(DataError::Different {
+                path: files.name().to_owned(),
+                difference,
+                other: "the training data".to_owned(),
+            });
+        }
+        let position = |(rank, column): (usize, &Column)| {
+            let at = match by_position {
+                false => index.find(&column.name),
+                true if width == columns.len() => Some(rank + offset),
+                true => Some(column.place + offset).filter(|at| *at < heads.len()),
+            };
+            let at = match column.becomes {
+                Becomes::Image { .. } => {
+                    at.into_iter().chain(0..heads.len()).find(|at| is_image(*at))
+                }
+                _ => at.filter(|at| !is_image(*at)),
+            };
+            Some((column.place, at?))
+        };
+        let positions: HashMap<usize, usize> =
+            columns.iter().enumerate().filter_map(position).collect();
+        let is_needed = |it: &&Column| {
+            it.is_used()
+                || [&transform.time, &transform.group]
+                    .iter()
+                    .any(|name| name.as_ref() == Some(&it.name))
+        };
+        let missing: Vec<&Column> = columns
+            .iter()
+            .filter(is_needed)
+            .filter(|it| !positions.contains_key(&it.place))
+            .collect();
+        if let Some(first) = missing.first() {
+            let hint = match files.format() {
+                _ if matches!(first.becomes, Becomes::Image { .. }) => {
+                    "; paths of images must name PNG or JPEG files, relative to the table"
+                }
+                Format::JsonLines => "; null stands for a missing value",
+                _ => "",
+            };
+            let names = listed(&missing.iter().map(|it| &*it.name).collect::<Vec<_>>());
+            return Err(DataError::MissingColumns { path: files.name().to_owned(), names, hint });
+        }
+        let has_spare_column = by_position && !has_index && width > columns.len();
+        Ok(Self { files, positions, warnings, has_spare_column })
+    }
+
+    /// Without names, an index before the features looks like a target after them.
+    pub(super) fn refuse_unnamed_index(
+        &self,
+        transform: &Transform,
+        first: &Seen,
+    ) -> Result<(), DataError> {
+        let is_feature = transform.columns.first().is_some_and(|it| it.place == 0 && it.is_used());
+        let counts = first.counts_rows
+            && first.numbers > 1
+            && (first.first == 0.0 || first.first == 1.0 && first.numbers > 2);
+        if !(self.has_spare_column && is_feature && counts) || transform.time.is_some() {
+            return Ok(());
+        }
+        Err(DataError::Foreign {
+            path: self.files.name().to_owned(),
+            kind: "a table whose first column counts the rows, and may be an index that training lacked",
+            expected: "the features alone, without index and target; pandas: to_csv(index=False)",
+        })
+    }
+}
+
+fn is_unnamed(column: &Column) -> bool {
+    column.name == unnamed(column.place)
+}
+
+fn find_files(
+    source: &Source,
+    transform: &Transform,
+    parser: &Parser,
+    warnings: &mut Vec<String>,
+) -> Result<Files, DataError> {
+    let categories: Vec<&str> =
+        transform.columns.iter().flat_map(Column::categories).map(String::as_str).collect();
+    let names: Vec<&str> = transform.columns.iter().map(|it| &*it.name).collect();
+    let known: HashSet<&str> = categories.iter().copied().collect();
+    let is_data = |text: &str| parser.parse(text).0 != Cell::Text || known.contains(text);
+    let hints =
+        Hints { names: names.iter().copied().filter(|name| !is_data(name)).collect(), categories };
+    let find = |header| {
+        let files =
+            Source { header, legacy: transform.is_legacy(), ..source.clone() }.find_with(&hints)?;
+        // A row without a time or an image cannot be predicted.
+        let is_table =
+            transform.time.is_none() && transform.steps == 1 && transform.image().is_none();
+        if is_table { Ok(files.with_all_rows()) } else { files.with_images_of(transform.image()) }
+    };
+    let _input = source.retain_input()?;
+    let files = match find(source.header) {
+        Err(DataError::TwoColumns { .. }) if source.header.is_none() => find(Some(false)),
+        other => other,
+    }?;
+    let index = Index::new(files.heads(), names.iter().copied());
+    let has_name =
+        |it: &Column| !is_unnamed(it) && !is_data(&it.name) && index.find(&it.name).is_some();
+    if source.header.is_some() || files.header().is_none() || transform.columns.iter().any(has_name)
+    {
+        return Ok(files);
+    }
+    let Ok(headless) = find(Some(false)) else { return Ok(files) };
+    let Some(chunk) = headless.open(false)?.next()? else { return Ok(files) };
+    let row: Vec<String> =
+        (0..chunk.columns.len()).map(|at| text_of(&chunk, at, 0, Form::Text)).collect();
+    let (cells, place) = (row.strip_prefix(&[String::new()]).unwrap_or(&row), chunk.places.name(0));
+    let in_row: HashSet<&String> = cells.iter().collect();
+    if transform.columns.iter().filter(|it| it.is_used()).all(|it| in_row.contains(&it.name)) {
+        return find(Some(true));
+    }
+    let counts_up =
+        !cells.is_empty() && cells.iter().zip(0..).all(|(cell, at)| *cell == at.to_string());
+    let are_positions =
+        cells.iter().cloned().eq(transform.columns.iter().map(|it| it.place.to_string()));
+    let are_names = !cells.is_empty()
+        && !cells.iter().any(|cell| {
+            is_data(cell) || crate::header::is_value(cell) || crate::picture::is_picture(cell)
+        });
+    if are_names || (counts_up || are_positions) && row.len() > 2 && (counts_up || row.len() > 3) {
+        warnings.push(format!(
+            "{place} is read as a header, which training lacked; --header false reads it as a row"
+        ));
+        return find(Some(true));
+    }
+    warnings.extend((counts_up || are_positions).then(|| {
+        format!("{place} may be a pandas header, but is read as a row; --header true skips it")
+    }));
+    Ok(headless)
+}

@@ -1,0 +1,39 @@
+//! Finds a cell among the categories of a trained column.
+
+use crate::cell::number::zero_padded;
+use crate::cell::{Cell, EXACT, Parser, as_iso, canonical};
+use foldhash::HashMap;
+
+#[derive(Default)]
+pub(crate) struct Vocabulary<'a> {
+    ids: HashMap<&'a str, i32>,
+    /// Categories by their value, for files that lost the spelling: `501` for `00501`. 0 if several share it.
+    by_value: HashMap<String, i32>,
+}
+
+impl<'a> Vocabulary<'a> {
+    pub(crate) fn new(categories: &'a [String], parser: &Parser) -> Self {
+        let mut by_value = HashMap::default();
+        for (text, id) in categories.iter().zip(1..).filter(|_| !parser.is_legacy()) {
+            let value = match parser.parse(text).0 {
+                Cell::Date(time) => Some(as_iso(time)),
+                Cell::Number(number) => Some(canonical(number, text).into()),
+                _ => zero_padded(text).filter(|it| it.abs() < EXACT).map(|it| it.to_string()),
+            };
+            if let Some(value) = value {
+                by_value.entry(value).and_modify(|id| *id = 0).or_insert(id);
+            }
+        }
+        Self { ids: categories.iter().map(String::as_str).zip(1..).collect(), by_value }
+    }
+
+    /// The position from 1, or 0 for a missing or unknown value.
+    pub(crate) fn id(&self, cell: (Cell, &str), parser: &Parser) -> i32 {
+        let Some(category) = parser.category(cell) else { return 0 };
+        let by_value = || match cell.0 {
+            Cell::Date(time) => self.by_value.get(&as_iso(time)),
+            _ => self.by_value.get(category.strip_suffix(".0").unwrap_or(&category)),
+        };
+        self.ids.get(&*category).or_else(by_value).copied().unwrap_or(0)
+    }
+}
