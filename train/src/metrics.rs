@@ -177,9 +177,9 @@ fn of_values(outputs: &[f32], values: &[f32], problem: &Problem) -> Named {
         spread += (value - centre) * (value - centre);
     }
     // A share of the value has a meaning in the units of the file alone.
-    let shares = outputs.iter().zip(values).filter_map(|(output, value)| {
-        let (output, value) = (problem.restore(*output), problem.restore(*value));
-        (value != 0.0).then(|| ((output - value) / value).abs())
+    let shares = outputs.iter().zip(values).filter_map(|(output, stored)| {
+        let (output, value) = (problem.restore(*output), problem.restore(*stored));
+        (!problem.is_zero(*stored)).then(|| ((output - value) / value).abs())
     });
     let mean_squared = squared / count;
     vec![
@@ -221,6 +221,18 @@ mod tests {
         for (name, value) in expected {
             assert!((metrics[*name] - value).abs() < 1e-6, "{name} is {}", metrics[*name]);
         }
+    }
+
+    #[test]
+    fn mape_leaves_out_a_zero_that_was_standardised() {
+        let scaling = wallaby_data::TargetScaling { mean: 3.7, deviation: 1.3 };
+        let mut problem = Problem::new(vec!["x".to_owned()], Task::Regression);
+        problem.target_scaling = Some(scaling);
+        let scaled = |values: [f64; 2]| values.map(|it| ((it - 3.7) / 1.3) as f32).to_vec();
+        let targets = scaled([0.0, 4.0]);
+        assert_ne!(scaling.restore(targets[0]), 0.0);
+        let metrics = of_outputs(&scaled([1.0, 6.0]), &problem, &Target::Values(targets));
+        assert_all(&metrics, &[("mape", 0.5)]);
     }
 
     /// The areas are those of all pairs, counted one by one.

@@ -18,7 +18,7 @@ const OF_NODES: [&str; 10] = [
     "sum_hessian",
 ];
 
-/// The same model with its nodes in that order.
+/// The same model with its nodes in that order, and with an intercept that every version reads.
 pub(super) fn in_order(model: Vec<u8>) -> Result<Vec<u8>, CheckpointError> {
     let odd = |what: &str| CheckpointError::Unwritable(format!("trees for XGBoost: {what}"));
     let mut model: Value =
@@ -29,7 +29,34 @@ pub(super) fn in_order(model: Vec<u8>) -> Result<Vec<u8>, CheckpointError> {
         let tree = tree.as_object_mut();
         tree.and_then(order).ok_or_else(|| odd("a tree is none"))?;
     }
+    scalar_intercept(&mut model["learner"]).ok_or_else(|| odd("no intercept for each output"))?;
     Ok(model.to_string().into_bytes())
+}
+
+/// XGBoost up to 3.0 silently takes 0.5 for a `base_score` that is a vector. The intercepts of
+/// several classes, which are margins, move into the leaves of each class's first tree.
+fn scalar_intercept(learner: &mut Value) -> Option<()> {
+    let stored = learner.pointer_mut("/learner_model_param/base_score")?;
+    let vector = stored.as_str()?.trim_matches(['[', ']']).to_owned();
+    if !vector.contains(',') {
+        *stored = vector.into();
+        return Some(());
+    }
+    *stored = "0E0".into();
+    let model = learner.pointer_mut("/gradient_booster/model")?;
+    for (class, intercept) in vector.split(',').enumerate() {
+        let intercept: f64 = intercept.trim().parse().ok()?;
+        let first = model["tree_info"].as_array()?.iter().position(|it| *it == class)?;
+        let tree = model["trees"].get_mut(first)?;
+        let children = tree["left_children"].as_array()?.clone();
+        for (node, _) in children.iter().enumerate().filter(|(_, child)| **child == -1) {
+            for name in ["split_conditions", "base_weights"] {
+                let value = tree[name].get_mut(node)?;
+                *value = (value.as_f64()? + intercept).into();
+            }
+        }
+    }
+    Some(())
 }
 
 fn order(tree: &mut Map<String, Value>) -> Option<()> {
@@ -96,6 +123,33 @@ mod tests {
     use crate::{Device, Progress, synthetic};
     use wallaby_core::parameter::complete;
     use wallaby_core::seed::Seed;
+
+    #[test]
+    fn the_intercept_is_a_scalar_and_predictions_stay() {
+        use hessboost::model::{BoostedModel, Iterations, ModelFormat};
+        for (problem, whole) in [
+            synthetic::regression(1, 101, 4),
+            synthetic::classification(1, 101, 4, 2),
+            synthetic::classification(1, 101, 4, 3),
+        ] {
+            let (device, progress) = (Device::cpu(), Progress::default());
+            let config = complete(&Trees.parameters(), &Default::default());
+            let unit = Unit::first(&config, &problem, Seed::of_study(1), &device, &progress);
+            let state = Trees.train(&unit, &whole).unwrap().state;
+            let json = super::super::for_xgboost(&state).unwrap().unwrap();
+            let mut model: Value = serde_json::from_slice(&json).unwrap();
+            let intercept = &mut model["learner"]["learner_model_param"]["base_score"];
+            // hessboost reads only vectors.
+            *intercept =
+                format!("[{}]", intercept.as_str().unwrap().parse::<f32>().unwrap()).into();
+            let json = model.to_string().into_bytes();
+            let rows = super::super::matrix(&whole, &problem.inputs).unwrap();
+            let exported = BoostedModel::decode(&json, ModelFormat::XgboostJson).unwrap();
+            let [ours, theirs] = [super::super::read(&state).unwrap(), exported]
+                .map(|model| model.predict_margin(&rows, Iterations::Best).unwrap().into_vec());
+            assert!(ours.iter().zip(&theirs).all(|(a, b)| (a - b).abs() < 1e-5));
+        }
+    }
 
     #[test]
     fn children_stand_beside_each_other_and_answers_stay() {
