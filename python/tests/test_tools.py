@@ -4,6 +4,7 @@ import importlib.util
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -12,7 +13,7 @@ import time
 import unittest
 import urllib.request
 
-from servers import free_ports, listening
+from servers import free_ports, listening, relay
 
 PROGRAMS = os.path.dirname(sys.executable)
 WALLABY = shutil.which("wallaby", path=PROGRAMS)
@@ -29,6 +30,22 @@ activation = ["relu", "gelu"]
 trials = 4
 epochs = 3
 """
+PROGRAM = """
+[model]
+command = "python3 train.py {features}"
+[search.space]
+features = [0.5, "sqrt"]
+[objective]
+metric = "recall@10"
+direction = "maximize"
+[budget]
+trials = 2
+"""
+SCRIPT = """
+import os, pathlib, wallaby
+pathlib.Path(os.environ["WALLABY_FOLDER"], "my model #1?.txt").write_text("weights")
+wallaby.report(**{"recall@10": 0.25})
+"""
 
 
 @unittest.skipUnless(WALLABY, "the program is not here")
@@ -40,6 +57,8 @@ class Tools(unittest.TestCase):
         rows = "".join(f"{i % 97},{i % 13},{'ab'[i % 97 > 48]}\n" for i in range(500))
         (self.folder / "people.csv").write_text("age,height,group\n" + rows)
         (self.folder / "people.toml").write_text(STUDY)
+        (self.folder / "program.toml").write_text(PROGRAM)
+        (self.folder / "train.py").write_text(SCRIPT)
 
     def wallaby(self, *arguments, **variables):
         command = [WALLABY, *arguments]
@@ -90,7 +109,24 @@ class Tools(unittest.TestCase):
         expected = {f"trial-{trial['trial']}": trial["config.learning_rate"] for trial in trials}
         self.assertEqual(found, expected)
 
-    def test_an_mlflow_server_has_the_study_once(self):
+    def test_tensorboard_filters_a_column_of_mixed_types(self):
+        if not importlib.util.find_spec("tensorboard"):
+            self.skipTest("no tensorboard")
+        self.wallaby("run", "program.toml", "--run", "r", "--set", "run.tensorboard=true")
+        port = free_ports(1)[0]
+        self.begin(f"{PROGRAMS}/tensorboard", "--logdir", "r", "--port", str(port), "--load_fast", "false")
+        root = f"http://127.0.0.1:{port}/data/plugin/hparams"
+        column = {"hparam": "features", "filterRegexp": "^0"}
+        asked = {"allowedStatuses": ["STATUS_SUCCESS"], "startIndex": 0, "sliceSize": 9, "colParams": [column]}
+        until = time.monotonic() + 180
+        while not (groups := json.loads(self.ask(f"{root}/session_groups", asked)).get("sessionGroups")):
+            self.assertLess(time.monotonic(), until)
+            time.sleep(0.1)
+        self.assertEqual([group["hparams"] for group in groups], [{"features": "0.5"}])
+        (info,) = json.loads(self.ask(f"{root}/experiment", {"experimentName": ""}))["hparamInfos"]
+        self.assertEqual(info["type"], "DATA_TYPE_STRING")
+
+    def start_mlflow(self):
         if not importlib.util.find_spec("mlflow"):
             self.skipTest("no mlflow")
         port = free_ports(1)[0]
@@ -98,6 +134,60 @@ class Tools(unittest.TestCase):
         self.begin(f"{PROGRAMS}/mlflow", "server", "--port", str(port), "--workers", "1", *store)
         server = f"http://127.0.0.1:{port}"
         self.assertEqual(self.ask(f"{server}/health"), b"OK")
+        return server, port
+
+    def test_mlflow_gets_everything_despite_errors_and_odd_names(self):
+        server, port = self.start_mlflow()
+        import mlflow
+
+        client, name = mlflow.MlflowClient(server), "Ann's 100% & more"
+
+        def statuses():
+            runs = client.search_runs([client.get_experiment_by_name(name).experiment_id])
+            return {run.info.run_name: run.info.status for run in runs}, runs
+
+        def export(url, **variables):
+            variables = os.environ | {"MLFLOW_TRACKING_URI": url, "MLFLOW_EXPERIMENT_NAME": name} | variables
+            command = [WALLABY, "export", "r", "--format", "mlflow"]
+            return subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True)
+
+        self.wallaby("run", "program.toml", "--run", "r")
+        busy = [429, 503]
+
+        def interfere(path, body):
+            return 400 if b'"params"' in body else busy.pop() if busy and "create" in path else None
+
+        with relay(port, interfere) as url:
+            self.assertIn("MLflow rejected 2 of the updates", export(url).stderr)
+        finished = dict.fromkeys(["r", "trial 0", "trial 1"], "FINISHED")
+        self.assertEqual((statuses()[0], busy), (finished, []))
+        self.assertEqual(export(server).stderr, "")
+        found, runs = statuses()
+        self.assertEqual((found, len(runs)), (finished, 3))
+        (parent,) = [run for run in runs if run.info.run_name == "r"]
+        trials = [run.data for run in runs if run is not parent]
+        self.assertEqual({data.params["features"] for data in trials}, {"0.5", "sqrt"})
+        self.assertEqual([data.metrics for data in trials], [{"recall_at_10": 0.25}] * 2)
+        files = [file.path for file in client.list_artifacts(parent.info.run_id, "best/files")]
+        self.assertEqual(files, ["best/files/my model #1?.txt"])
+
+        def follow(advice, folder):
+            command = re.search(r"`mlflow ([^`]*)`", advice)[1].split()
+            variables = os.environ | {"MLFLOW_TRACKING_URI": server}
+            subprocess.run([f"{PROGRAMS}/mlflow", *command], cwd=folder, env=variables, check=True)
+
+        client.delete_experiment(parent.info.experiment_id)
+        follow(export(server).stderr, self.folder)
+        self.assertEqual(export(server).returncode, 0)
+
+        client.create_experiment("on disk", (self.folder / "disk").as_uri())
+        done = export(server, MLFLOW_EXPERIMENT_NAME="on disk")
+        self.assertIn("the best model is not in MLflow", done.stderr)
+        follow(done.stderr, self.folder / "r")
+        self.assertEqual(len(list((self.folder / "disk").glob("*/artifacts/best/files/*"))), 1)
+
+    def test_an_mlflow_server_has_the_study_once(self):
+        server, _ = self.start_mlflow()
         told = self.wallaby("run", "people.toml", MLFLOW_TRACKING_URI=server)
         self.assertEqual(told.stderr, "")
         # Told again, nothing is there twice.
@@ -138,13 +228,15 @@ class Tools(unittest.TestCase):
         server = f"http://127.0.0.1:{free_ports(1)[0]}"
         webhook = f'run.webhook="{server}/chat"'
         done = self.wallaby("run", "people.toml", "--set", webhook, MLFLOW_TRACKING_URI=server)
-        self.assertIn("`wallaby export runs/people-1 --format mlflow` tells it all", done.stderr)
-        self.assertIn(f"{server}/chat: ", done.stderr)
+        self.assertIn("`wallaby export runs/people-1 --format mlflow` logs what is missing", done.stderr)
+        self.assertIn(f"run.webhook failed: {server}: ", done.stderr)
+        self.assertNotIn("/chat", done.stderr)
 
     def test_an_address_is_told_of_the_end(self):
-        with listening() as (address, heard):
+        with listening([429]) as (address, heard):
             self.wallaby("run", "people.toml", "--set", f'run.webhook="{address}"')
-        (told,) = heard
+        rejected, told = heard
+        self.assertEqual(rejected, told)
         self.assertEqual((told["run"], told["state"]), ("runs/people-1", "ended"))
         self.assertTrue(told["text"].startswith("runs/people-1 ended; best accuracy "), told["text"])
 

@@ -201,7 +201,7 @@ fn tell_mlflow(recorded: &Recorded, told: Option<Mlflow>) -> Outcome {
     leave_best(recorded)?;
     let last = recorded.entries.last().map_or(0, |entry| entry.at.0);
     let told = mlflow.finish(&recorded.study, &recorded.folder, last, Duration::MAX);
-    told.map_err(Error::Untold)?;
+    told.map_err(Error::Untold)?.iter().for_each(|warning| report(warning));
     show(&format!("{server} has {name}\n"));
     Ok(Code::Done)
 }

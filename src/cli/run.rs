@@ -180,7 +180,8 @@ async fn drive(run: OpenRun, manner: Manner, page: Option<&Server>) -> Outcome {
     if let Some(address) = &run.file.run.webhook {
         tell_webhook(address, &run.folder.path().display().to_string(), &study).unwrap_or_else(
             |why| {
-                report(&format!("run.webhook was not told of this: {address}: {why}"));
+                // The path of a webhook is its secret.
+                report(&format!("run.webhook failed: {}: {why}", wallaby_http::origin(address)));
             },
         );
     }
@@ -214,10 +215,11 @@ async fn run_to_rest(run: &OpenRun, manner: Manner, page: Option<&Server>) -> Re
     leave_results(run, &study).await?;
     if let Some(mlflow) = mlflow {
         let told = mlflow.finish(&study, &run.folder, Clock::start().now().0, PATIENCE);
-        told.unwrap_or_else(|error| {
+        let warnings = told.unwrap_or_else(|error| {
             let path = run.folder.path().display();
-            report(&format!("{error}; `wallaby export {path} --format mlflow` tells it all"));
+            vec![format!("{error}; `wallaby export {path} --format mlflow` logs what is missing")]
         });
+        warnings.iter().for_each(|warning| report(warning));
     }
     Ok(study)
 }

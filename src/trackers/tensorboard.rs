@@ -26,6 +26,17 @@ const TEXT: u64 = 1;
 const FLAG: u64 = 2;
 const NUMBER: u64 = 3;
 
+/// A column has one type, so a mixed one such as `[0.5, "sqrt"]` is text.
+fn column_kind(domain: &Domain) -> u64 {
+    match domain {
+        Domain::Choice(values) | Domain::Ordered(values) => {
+            let kind = values.first().map_or(TEXT, kind_of);
+            if values.iter().all(|value| kind_of(value) == kind) { kind } else { TEXT }
+        }
+        Domain::Int { .. } | Domain::Float { .. } => NUMBER,
+    }
+}
+
 fn kind_of(value: &Value) -> u64 {
     match value {
         Value::Bool(_) => FLAG,
@@ -100,7 +111,9 @@ impl Progress for TensorBoard {
         match &entry.record {
             Record::TrialProposed { trial, config, .. } => {
                 let searched = &study.creation.spec.search.space.domains;
-                let searched = config.iter().filter(|(name, _)| searched.contains_key(*name));
+                let searched = config.iter().filter_map(|(name, value)| {
+                    Some((name, value, column_kind(searched.get(name)?)))
+                });
                 let start =
                     hyperparameters("session_start_info", begun(searched.collect(), entry.at));
                 self.write(trial.0, &[version(entry.at), at(entry.at, 0, start)].concat());
@@ -151,13 +164,7 @@ fn hyperparameters(name: &str, content: Message) -> Message {
 fn columns(study: &Study, metrics: &[&str]) -> Message {
     let parameters = study.creation.spec.search.space.domains.iter();
     let parameters = parameters.fold(Message::default(), |all, (name, domain)| {
-        let kind = match domain {
-            Domain::Choice(values) | Domain::Ordered(values) => {
-                values.first().map_or(TEXT, kind_of)
-            }
-            Domain::Int { .. } | Domain::Float { .. } => NUMBER,
-        };
-        all.message(4, Message::default().text(1, name).whole(4, kind))
+        all.message(4, Message::default().text(1, name).whole(4, column_kind(domain)))
     });
     metrics.iter().fold(parameters, |all, name| {
         all.message(5, Message::default().message(1, Message::default().text(2, name)))
@@ -165,9 +172,10 @@ fn columns(study: &Study, metrics: &[&str]) -> Message {
 }
 
 /// The configuration of a trial.
-fn begun(config: Vec<(&String, &Value)>, now: Moment) -> Message {
-    let pairs = config.into_iter().fold(Message::default(), |pairs, (name, value)| {
+fn begun(config: Vec<(&String, &Value, u64)>, now: Moment) -> Message {
+    let pairs = config.into_iter().fold(Message::default(), |pairs, (name, value, kind)| {
         let value = match value {
+            _ if kind == TEXT => Message::default().text(3, &value.to_string()),
             Value::Int(number) => Message::default().double(2, *number as f64),
             Value::Float(number) => Message::default().double(2, *number),
             Value::Bool(flag) => Message::default().whole(4, (*flag).into()),

@@ -1,11 +1,14 @@
-//! Tells an address that a run has come to rest. Chats show `text` or `content`.
+//! Posts to a webhook that a run has ended, paused or failed, in the form that its service accepts.
 
 use crate::error::Error;
 use crate::progress::{number, pause_words};
-use serde_json::json;
-use std::io::Cursor;
+use serde_json::{Value as Json, json};
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
+use wallaby_http::{Payload, Request};
+
+/// Discord rejects messages of more than 2,000 characters.
+const CHAT_TEXT_MAX: usize = 1_900;
 
 /// Sends what became of a run, or of a study of a cluster.
 ///
@@ -37,10 +40,62 @@ pub(crate) fn tell(address: &str, run: &str, study: &Result<Study, Error>) -> Re
     let told = json!({
         "text": text, "content": text, "run": run, "state": state, "why": why, "best": best,
     });
-    let headers = [("Content-Type", "application/json".to_owned())];
-    let body = told.to_string().into_bytes();
-    let length = body.len() as u64;
-    let answer = wallaby_data::ask("POST", address, &headers, Cursor::new(body), length);
-    let status = answer.map_err(|error| error.to_string())?.status();
-    if status.is_success() { Ok(()) } else { Err(format!("it answers {status}")) }
+    let headers = &[("Content-Type", "application/json".to_owned())];
+    let body = for_service(address, &text, told).to_string();
+    let request =
+        Request { method: "POST", url: address, headers, payload: Payload::Bytes(body.as_bytes()) };
+    request.bytes().map(drop).map_err(|error| error.to_string())
+}
+
+/// Adapts the general `event` to the chat service whose URL this is. Users' text mentions no one.
+fn for_service(url: &str, text: &str, mut event: Json) -> Json {
+    let url = wallaby_http::redacted(url);
+    let has = |parts: &[&str]| parts.iter().any(|part| url.contains(part));
+    let text: String = text.chars().take(CHAT_TEXT_MAX).collect();
+    if has(&["//chat.googleapis.com", "/v1/spaces/"]) {
+        // Google Chat rejects unknown fields, and has no escape for `<users/all>`.
+        return json!({"text": text.replace('<', "‹")});
+    }
+    if has(&[
+        "/triggers/manual/paths/invoke",
+        ".logic.azure.",
+        ".powerplatform.",
+        ".webhook.office.",
+    ]) {
+        let line = json!({"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": text}]});
+        let card = json!({"type": "AdaptiveCard", "version": "1.2", "body": [line]});
+        event["type"] = "message".into();
+        event["attachments"] =
+            json!([{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}]);
+    } else if has(&["//hooks.slack"]) {
+        event["text"] = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").into();
+    } else if has(&["discord"]) {
+        event["content"] = text.into();
+        event["allowed_mentions"] = json!({"parse": []});
+    }
+    event
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_service_gets_its_form() {
+        let event = json!({"text": "a <b>", "content": "a <b>", "state": "ended"});
+        let sent = |url| for_service(url, "a <b>", event.clone());
+        assert_eq!(sent("https://own.test/hook?to=discord"), event);
+        assert_eq!(
+            sent("https://chat.googleapis.com/v1/spaces/A/messages?key=1"),
+            json!({"text": "a ‹b>"})
+        );
+        assert_eq!(sent("https://hooks.slack.com/services/T/B/X")["text"], "a &lt;b&gt;");
+        assert_eq!(
+            sent("https://discord.com/api/webhooks/1/x")["allowed_mentions"],
+            json!({"parse": []})
+        );
+        let teams = sent("https://teams.test/workflows/1/triggers/manual/paths/invoke?sig=1");
+        assert_eq!((&teams["type"], &teams["state"]), (&json!("message"), &json!("ended")));
+        assert_eq!(teams["attachments"][0]["content"]["body"][0]["inlines"][0]["text"], "a <b>");
+    }
 }

@@ -1,0 +1,146 @@
+//! Requests to an MLflow tracking server, configured by the variables of MLflow's own client.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::{Value as Json, json};
+use std::path::Path;
+use wallaby_http::{Payload, Request, encoded, redacted};
+
+/// A request that has failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct Failure {
+    pub(super) message: String,
+    pub(super) is_transient: bool,
+    /// MLflow's `error_code`.
+    code: Option<String>,
+}
+
+impl Failure {
+    pub(super) fn permanent(message: String) -> Self {
+        Self { message, is_transient: false, code: None }
+    }
+
+    fn of(url: &str, error: &wallaby_http::Error) -> Self {
+        let body: Json = match error {
+            wallaby_http::Error::Status { body, .. } => {
+                serde_json::from_str(body).unwrap_or_default()
+            }
+            _ => Json::Null,
+        };
+        let reason = body["message"].as_str().map(|it| format!(": {it}")).unwrap_or_default();
+        Self {
+            message: format!("{}: {error}{reason}", redacted(url)),
+            is_transient: error.is_transient(),
+            code: body["error_code"].as_str().map(str::to_owned),
+        }
+    }
+
+    fn is(&self, code: &str) -> bool {
+        self.code.as_deref() == Some(code)
+    }
+}
+
+pub(super) struct Server {
+    url: String,
+    headers: Vec<(&'static str, String)>,
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(format!("MLFLOW_{name}")).ok().filter(|value| !value.is_empty())
+}
+
+impl Server {
+    pub(super) fn at(url: &str) -> Self {
+        let basic = variable("TRACKING_USERNAME").zip(variable("TRACKING_PASSWORD"));
+        let authorization = basic
+            .map(|(user, password)| {
+                format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
+            })
+            .or_else(|| Some(format!("Bearer {}", variable("TRACKING_TOKEN")?)));
+        let mut headers = vec![("Content-Type", "application/json".to_owned())];
+        headers.extend(authorization.map(|value| ("Authorization", value)));
+        Self { url: url.trim_end_matches('/').to_owned(), headers }
+    }
+
+    fn send(&self, method: &str, url: &str, payload: Payload<'_>) -> Result<Vec<u8>, Failure> {
+        let request = Request { method, url, headers: &self.headers, payload };
+        request.bytes().map_err(|error| Failure::of(url, &error))
+    }
+
+    fn call(&self, method: &str, path: &str, payload: Payload<'_>) -> Result<Json, Failure> {
+        let body = self.send(method, &format!("{}/api/2.0/mlflow/{path}", self.url), payload)?;
+        serde_json::from_slice(&body).map_err(|_| self.not_mlflow())
+    }
+
+    pub(super) fn post(&self, path: &str, body: &Json) -> Result<Json, Failure> {
+        self.call("POST", path, Payload::Bytes(body.to_string().as_bytes()))
+    }
+
+    fn not_mlflow(&self) -> Failure {
+        Failure::permanent(format!("{}: the response is not MLflow's", redacted(&self.url)))
+    }
+
+    /// The id of the experiment that the environment names, or else of `name`, which is created.
+    pub(super) fn experiment(&self, name: &str) -> Result<String, Failure> {
+        let (name, id) = match variable("EXPERIMENT_NAME") {
+            Some(name) => (name, None),
+            None => (name.to_owned(), variable("EXPERIMENT_ID")),
+        };
+        let query = match &id {
+            Some(id) => format!("experiments/get?experiment_id={}", encoded(id)),
+            None => format!("experiments/get-by-name?experiment_name={}", encoded(&name)),
+        };
+        let find = || self.call("GET", &query, Payload::Empty);
+        let found = match find() {
+            Err(failure) if failure.is("RESOURCE_DOES_NOT_EXIST") && id.is_none() => {
+                match self.post("experiments/create", &json!({"name": name})) {
+                    // Another study may have been faster.
+                    Err(failure) if !failure.is("RESOURCE_ALREADY_EXISTS") => Err(failure),
+                    _ => find(),
+                }
+            }
+            other => other,
+        }?;
+        let experiment = &found["experiment"];
+        let id = experiment["experiment_id"].as_str().ok_or_else(|| self.not_mlflow())?;
+        if experiment["lifecycle_stage"] == "deleted" {
+            return Err(Failure::permanent(format!(
+                "the MLflow experiment {} is deleted; restore it (`mlflow experiments restore -x {id}`), \
+                 or name another in MLFLOW_EXPERIMENT_NAME",
+                experiment["name"]
+            )));
+        }
+        Ok(id.to_owned())
+    }
+
+    /// The URL for the artifacts at `uri`, if this server takes uploads for them.
+    pub(super) fn artifacts_url(&self, uri: &str) -> Option<String> {
+        const ROUTE: &str = "api/2.0/mlflow-artifacts/artifacts";
+        let path = match uri.strip_prefix("mlflow-artifacts:") {
+            Some(rest) => match rest.strip_prefix("//") {
+                Some(with_host) => &with_host[with_host.find('/')?..],
+                None => rest,
+            },
+            None => uri.strip_prefix(&format!("{}/{ROUTE}", self.url))?,
+        };
+        Some(format!("{}/{ROUTE}/{}", self.url, path.trim_matches('/')))
+    }
+
+    /// Uploads a file, or a folder with all that is in it, below `url`.
+    pub(super) fn upload(&self, path: &Path, url: &str) -> Result<(), Failure> {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let url = format!("{url}/{}", encoded(&name));
+        if !path.is_dir() {
+            return self.send("PUT", &url, Payload::File(path)).map(drop);
+        }
+        let unreadable = |error| Failure::permanent(format!("{}: {error}", path.display()));
+        let mut rejected = Ok(());
+        for entry in path.read_dir().map_err(unreadable)? {
+            match self.upload(&entry.map_err(unreadable)?.path(), &url) {
+                Err(failure) if failure.is_transient => return Err(failure),
+                result => rejected = rejected.and(result),
+            }
+        }
+        rejected
+    }
+}
