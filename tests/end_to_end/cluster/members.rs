@@ -172,9 +172,10 @@ fn a_voter_with_an_old_disk_joins_as_a_new_one_and_takes_nothing_with_it() {
 #[test]
 fn a_node_with_a_copy_of_anothers_folder_does_not_vote_in_its_place() {
     let (mut cluster, before) = three_of_four("");
-    // A backup of a whole machine, started beside it.
-    let (original, copy) = (cluster.node("node3").data(), cluster.node("node4").data());
-    copy_folder(original, copy);
+    // A snapshot of a whole machine, started beside it. A copy taken during a write would be torn.
+    cluster.freeze("node3");
+    copy_folder(cluster.node("node3").data(), cluster.node("node4").data());
+    cluster.thaw("node3");
     for name in ["node4", "node3"] {
         cluster.start_with("node4", &["--name", name]);
         let end = cluster.await_end("node4");
