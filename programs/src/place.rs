@@ -205,15 +205,16 @@ fn open(folder: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
 /// The bytes of a file, `None` of anything else. `bytes` are those that were read before.
 fn read(file: OwnedFd, bytes: &mut u64) -> io::Result<Option<Vec<u8>>> {
     let file = File::from(file);
-    if !file.metadata()?.is_file() {
+    let metadata = file.metadata()?;
+    if !metadata.is_file() {
         return Ok(None);
     }
-    let mut content = Vec::new();
-    file.take(KEPT_BYTES_MAX + 1 - *bytes).read_to_end(&mut content)?;
-    *bytes += content.len() as u64;
+    *bytes = bytes.saturating_add(metadata.len());
     if *bytes > KEPT_BYTES_MAX {
         return Err(io::Error::other("they exceed 2 GiB; keep only the newest checkpoint there"));
     }
+    let mut content = Vec::new();
+    file.take(metadata.len()).read_to_end(&mut content)?;
     Ok(Some(content))
 }
 
