@@ -15,6 +15,7 @@ import urllib.request
 
 from servers import free_ports, listening, relay
 
+os.environ["MLFLOW_DISABLE_TELEMETRY"] = "true"
 PROGRAMS = os.path.dirname(sys.executable)
 WALLABY = shutil.which("wallaby", path=PROGRAMS)
 STUDY = """
@@ -155,7 +156,7 @@ class Tools(unittest.TestCase):
         busy = [429, 503]
 
         def interfere(path, body):
-            return 400 if b'"params"' in body else busy.pop() if busy and "create" in path else None
+            return 400 if b'"params":[' in body else busy.pop() if busy and "create" in path else None
 
         with relay(port, interfere) as url:
             self.assertIn("MLflow rejected 2 of the updates", export(url).stderr)
@@ -169,7 +170,7 @@ class Tools(unittest.TestCase):
         self.assertEqual({data.params["features"] for data in trials}, {"0.5", "sqrt"})
         self.assertEqual([data.metrics for data in trials], [{"recall_at_10": 0.25}] * 2)
         files = [file.path for file in client.list_artifacts(parent.info.run_id, "best/files")]
-        self.assertEqual(files, ["best/files/my model #1?.txt"])
+        self.assertEqual(files, ["best/files/my model _1?.txt"])
 
         def follow(advice, folder):
             command = re.search(r"`mlflow ([^`]*)`", advice)[1].split()

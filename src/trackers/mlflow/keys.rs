@@ -1,4 +1,4 @@
-//! Maps names of metrics and parameters to keys that MLflow accepts, one key for each name.
+//! Maps names of metrics, parameters and files to keys that MLflow accepts, one key for each name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,15 @@ pub(super) struct Keys {
 
 impl Keys {
     pub(super) fn of(&mut self, name: &str) -> String {
+        self.unique(name, accepted)
+    }
+
+    /// The server rejects `#`, and decodes `%` more than once.
+    pub(super) fn of_file(&mut self, name: &str) -> String {
+        self.unique(name, |name| name.replace(['#', '%', '\\'], "_"))
+    }
+
+    fn unique(&mut self, name: &str, accepted: fn(&str) -> String) -> String {
         if let Some(key) = self.by_name.get(name) {
             return key.clone();
         }

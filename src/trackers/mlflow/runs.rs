@@ -175,7 +175,7 @@ impl<'a> Runs<'a> {
         let Run { id, artifact_uri, .. } = &self.parent;
         match self.server.artifacts_url(artifact_uri) {
             _ if !folder.is_dir() => Ok(None),
-            Some(url) => self.server.upload(folder, &url).map(|()| None),
+            Some(url) => self.server.upload(folder, &format!("{url}/best")).map(|()| None),
             None => Ok(Some(format!(
                 "the best model is not in MLflow, whose server takes no uploads for {}; in the \
                  run folder, `mlflow artifacts log-artifacts -r {id} -l best -a best` adds it",

@@ -1,7 +1,10 @@
 //! Requests to an MLflow tracking server, configured by the variables of MLflow's own client.
 
+use super::keys::Keys;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::path::Path;
 use wallaby_http::{Payload, Request, encoded, redacted};
 
@@ -126,17 +129,19 @@ impl Server {
         Some(format!("{}/{ROUTE}/{}", self.url, path.trim_matches('/')))
     }
 
-    /// Uploads a file, or a folder with all that is in it, below `url`.
+    /// Uploads a file, or a folder with all that is in it, to `url`.
     pub(super) fn upload(&self, path: &Path, url: &str) -> Result<(), Failure> {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let url = format!("{url}/{}", encoded(&name));
         if !path.is_dir() {
-            return self.send("PUT", &url, Payload::File(path)).map(drop);
+            return self.send("PUT", url, Payload::File(path)).map(drop);
         }
-        let unreadable = |error| Failure::permanent(format!("{}: {error}", path.display()));
-        let mut rejected = Ok(());
-        for entry in path.read_dir().map_err(unreadable)? {
-            match self.upload(&entry.map_err(unreadable)?.path(), &url) {
+        let names =
+            path.read_dir().and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect());
+        let names: BTreeSet<OsString> =
+            names.map_err(|error| Failure::permanent(format!("{}: {error}", path.display())))?;
+        let (mut keys, mut rejected) = (Keys::default(), Ok(()));
+        for name in names {
+            let url = format!("{url}/{}", encoded(&keys.of_file(&name.to_string_lossy())));
+            match self.upload(&path.join(name), &url) {
                 Err(failure) if failure.is_transient => return Err(failure),
                 result => rejected = rejected.and(result),
             }
