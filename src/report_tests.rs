@@ -120,6 +120,7 @@ fn data() -> Facts {
     let task = Task::Classification { labels: vec!["yes".to_owned(), "no".to_owned()] };
     let transform = Transform {
         tone: None,
+        step: None,
         version: transform::VERSION,
         notation: Notation::default(),
         columns: vec![Column {

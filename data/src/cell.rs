@@ -23,6 +23,9 @@ pub(crate) const MISSING: [&str; 17] = [
     "\\N", "NaT", "-nan",
 ];
 
+/// The one date format that is also a number.
+pub(crate) const DOTTED_MONTH: &str = "%m.%Y";
+
 /// How a file writes its cells.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notation {
@@ -72,6 +75,9 @@ pub struct Spelling {
     /// Numbers stay numbers even if they fit a stated date format such as `%Y%m`.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) numeric: bool,
+    /// `10.2024` is a month.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) dotted_months: bool,
     /// Some numbers have a percent sign.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) percent: bool,

@@ -6,7 +6,7 @@ use crate::data_file::DataFile;
 use crate::dialect::Dialect;
 use crate::error::DataError;
 use crate::examples::Examples;
-use crate::header::has_values;
+use crate::header::{filled, has_values};
 use crate::mistake::counted;
 use crate::records::Records;
 use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts};
@@ -70,6 +70,7 @@ impl CsvRows {
         }
         let names =
             record.iter().map(|cell| if dialect.header { text_of(cell, dialect) } else { "" });
+        let names = names.take(record.len().saturating_sub(dialect.header_excess));
         let names = dialect.row_names.then_some("").into_iter().chain(names);
         let heads = heads::of(&file.name, names.map(|name| (name, Form::Text)))?;
         let (header, previous_line) = (dialect.header.then(|| record.clone()), records.last_line());
@@ -125,7 +126,9 @@ impl CsvRows {
             return true;
         }
         let is_sparse = !self.is_whole(record) || record.iter().skip(1).all(is_blank);
+        let is_short = !self.is_whole(record) || 2 * filled(record) <= self.heads.len();
         is_sparse && record[0].trim().contains([' ', ':']) && !has_values(record)
+            || is_short && !self.dialect.syntax.legacy && starts_note(record[0].trim())
     }
 
     fn take(&mut self, record: &StringRecord, batch: &mut Batch) {
@@ -182,6 +185,14 @@ impl CsvRows {
 
 fn is_blank(cell: &str) -> bool {
     cell.trim_start().is_empty()
+}
+
+/// `Source: …`, `Notes`, `© …`, `* …` or a rule such as `-----`.
+fn starts_note(cell: &str) -> bool {
+    let word = cell.split([' ', ':']).next().unwrap_or_default().to_lowercase();
+    cell.starts_with(['©', '*'])
+        || ["note", "notes", "footnotes", "source", "sources", "quelle", "fuente"].contains(&&*word)
+        || cell.len() > 2 && !cell.contains(char::is_alphanumeric)
 }
 
 /// The first filled cell, if it is a label such as `Total`.

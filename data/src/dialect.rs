@@ -41,6 +41,8 @@ pub(crate) struct Dialect {
     pub(crate) header: bool,
     /// Whether rows have a first cell that the header lacks.
     pub(crate) row_names: bool,
+    /// Empty cells at the end of the header that rows do not have.
+    pub(crate) header_excess: usize,
     /// Whether empty rows and totals are rows, as they are for prediction.
     pub(crate) keeps_all_rows: bool,
 }
@@ -80,7 +82,8 @@ impl Dialect {
         let header = source
             .header
             .unwrap_or_else(|| named.is_some() || row_names || header::has_header(table));
-        Ok(Self { syntax, title_rows, header, row_names, keeps_all_rows: false })
+        let header_excess = if header { header::excess(table) } else { 0 };
+        Ok(Self { syntax, title_rows, header, row_names, header_excess, keeps_all_rows: false })
     }
 }
 

@@ -76,7 +76,15 @@ pub(crate) fn to_utf8(
         };
         encoding = match stated {
             _ if marked.is_some() => return Err(invalid(line, UTF_8)),
-            Some(stated) => stated,
+            Some(stated) => {
+                if stated != UTF_8 && sample(Input::open(&file)?.bytes).map_err(failed)?.is_none() {
+                    file.warnings.push(format!(
+                        "{name} has lines in UTF-8, which {} garbles; correct line {line} and the others that are not UTF-8",
+                        stated.name()
+                    ));
+                }
+                stated
+            }
             None => {
                 let sample = sample(Input::open(&file)?.bytes)
                     .map_err(failed)?

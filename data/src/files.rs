@@ -133,8 +133,15 @@ impl Files {
     /// What was guessed to read them.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let of_images = self.survey().into_iter().flat_map(|it| &it.warnings);
-        at_most_ten(self.files.iter().flat_map(|file| &file.warnings).chain(of_images).cloned())
-            .into_iter()
+        let row_names = self.dialect().filter(|it| it.row_names).map(|_| {
+            format!(
+                "the header of {} is one cell short, so the first cell of each row is read as its name, as R \
+                 writes it; if it is the last column that lacks a name, add one",
+                self.name()
+            )
+        });
+        let of_files = self.files.iter().flat_map(|file| &file.warnings);
+        at_most_ten(of_files.chain(of_images).cloned().chain(row_names)).into_iter()
     }
 
     pub(crate) fn leave_out(&mut self, what: String) {
@@ -299,7 +306,15 @@ impl Files {
     /// Arrays of images cannot be resized.
     pub(crate) fn with_images_of(mut self, spec: Option<ImageSpec>) -> Result<Self, DataError> {
         let (Some(spec), Some(own)) = (spec, self.image_size()) else { return Ok(self) };
-        let (size, survey) = (spec.size, Survey { spec, warnings: Vec::new() });
+        let range = |spec: ImageSpec| spec.tone?.range;
+        let unscaled = self.image().and_then(range).filter(|_| range(spec).is_none());
+        let warnings = unscaled.into_iter().map(|[low, high]| {
+            format!(
+                "16-bit pixel values from {low} to {high} keep only their high byte, as training saw no such \
+                 range; scale them to 8 bits as the training images are"
+            )
+        });
+        let (size, survey) = (spec.size, Survey { spec, warnings: warnings.collect() });
         if own != size && matches!(self.reading, Reading::Numpy | Reading::Idx) {
             let path = self.name().to_owned();
             let difference = format!("has images of {own}, not of {size} as");

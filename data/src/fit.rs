@@ -106,6 +106,7 @@ pub(crate) fn fit(
             .and_then(|it| it.tone)
             .filter(|it| *it != Default::default()),
         time: look.roles.time.filter(|_| spec.is_series()).map(name),
+        step: None,
         group: look.roles.group.filter(|_| spec.is_series()).map(name),
     };
     let scales = classes.is_none() && spec.scaling != ScalingKind::None;

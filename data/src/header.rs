@@ -43,7 +43,9 @@ pub(crate) fn by_name(sample: &[StringRecord], names: &HashSet<String>) -> Optio
     let at = (first + 1..sample.len()).filter(is_fuller).find(has_name).unwrap_or(first);
     let (header, values_follow) = (&sample[at], sample[at + 1..].iter().any(has_values));
     let is_title = |it: &StringRecord| {
-        filled(it) < filled(header) || it[0].starts_with('#') || values_follow && !has_values(it)
+        filled(it) < filled(header)
+            || it[0].starts_with('#')
+            || values_follow && !(has_values(it) && has_values(header))
     };
     sample[..at].iter().all(is_title).then_some(at)
 }
@@ -78,6 +80,14 @@ pub(crate) fn has_row_names(table: &[StringRecord], are_quoted: impl FnOnce() ->
             && header.len() > 1
             && (count_up || !names.iter().any(|it| is_value(it)))
             || are_quoted())
+}
+
+/// How many empty cells the header ends with that no row has.
+pub(crate) fn excess(table: &[StringRecord]) -> usize {
+    let [header, rows @ ..] = table else { return 0 };
+    let width = rows.iter().map(StringRecord::len).max().unwrap_or(header.len());
+    let are_empty = header.iter().skip(width).all(|cell| cell.trim().is_empty());
+    if are_empty { header.len().saturating_sub(width) } else { 0 }
 }
 
 /// Whether the first record names the columns.

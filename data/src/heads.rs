@@ -72,6 +72,11 @@ impl<'a> Index<'a> {
         Self { exact: heads.iter().map(|head| &*head.name).zip(0..).collect(), loose }
     }
 
+    /// A column that differs from the present column `name` only in case.
+    pub(crate) fn twin(&self, name: &str) -> Option<usize> {
+        self.exact.get(name).and(*self.loose.get(&folded(name))?)
+    }
+
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
         self.exact.get(name).copied().or_else(|| *self.loose.get(&folded(name))?)
     }

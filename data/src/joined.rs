@@ -104,6 +104,9 @@ pub(crate) fn order(
         difference,
         other: first.to_owned(),
     };
+    if others.len() == 1 && heads.len() > 1 {
+        return Err(different("has one column, or another delimiter than".to_owned()));
+    }
     let places: HashMap<&str, usize> =
         others.iter().enumerate().map(|(place, head)| (head.name.as_str(), place)).collect();
     let place = |head: &ColumnHead| {

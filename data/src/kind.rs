@@ -2,13 +2,12 @@
 
 use crate::error::DataError;
 use crate::look::Look;
-use crate::marks::Marks;
 use crate::mistake::{Mistake, Mistakes};
 use crate::odd_cells::{Expected, odd_cells, unresolved_dates};
 use crate::rows::{Form, ImageSize};
 use crate::seen::{NEARLY_ALL, Seen};
 use crate::spec::{DataSpec, KindName, TaskKind};
-use crate::spelling::doubts;
+use crate::spelling::{doubts, marks_of};
 use crate::task::{TaskSeen, doubtful_classes, task};
 
 /// A wide table can have the same warning for every column.
@@ -36,7 +35,7 @@ pub(crate) struct Decided {
 /// The kind of each column, and the task.
 pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError> {
     let (mut mistakes, mut remarks) = (Vec::new(), Vec::new());
-    let (mut kinds, marks) = (Vec::new(), Marks::of_file(&look.columns));
+    let (mut kinds, marks) = (Vec::new(), marks_of(spec, &look.roles, &look.columns));
     let doubts =
         |at: usize| doubts(spec, look.rows.data(), marks, &look.columns[at], &look.parsers[at]);
     for (at, seen) in look.columns.iter().enumerate() {

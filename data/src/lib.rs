@@ -96,6 +96,7 @@ pub mod target_scaling;
 mod task;
 #[cfg(test)]
 mod testing;
+mod time_steps;
 pub mod transform;
 #[cfg(test)]
 mod twin_tests;

@@ -11,7 +11,7 @@ use crate::pass::{AllRows, Part, Side, Tell};
 use crate::rows::{Chunk, Form};
 use crate::seen::Seen;
 use crate::source::Source;
-use crate::spec::{DataSpec, HeldBack};
+use crate::spec::{DataSpec, HeldBack, KindName};
 use crate::suspect_rows::SuspectRows;
 use crate::{marks, spelling};
 use std::collections::{BTreeSet, HashMap};
@@ -78,8 +78,11 @@ pub(crate) fn look(spec: &DataSpec, tell: Tell) -> Result<Look, DataError> {
             let files = find(source).and_then(|it| it.with_images_of(data.image()));
             let blamed = |error: DataError| DataError::Key { key, problem: error.to_string() };
             let files = files.map_err(blamed)?;
-            let marks =
-                marks::of_held_out(&files, &notation, spec.decimal.filter(|_| stored.is_none()))?;
+            let heads = data.heads().iter().enumerate();
+            let ignored = heads.filter(|(at, head)| !roles.may_be_numeric(spec, *at, &head.name));
+            let ignored = ignored.map(|(_, head)| &*head.name).collect();
+            let stated = spec.decimal.filter(|_| stored.is_none());
+            let marks = marks::of_held_out(&files, &notation, stated, &ignored)?;
             held_back.push(Part { files, side: Some(side), marks });
         }
     }
@@ -236,6 +239,13 @@ pub(crate) fn not_a_time(place: &str, found: &str, seen: &Seen, setting: &str) -
 }
 
 impl Roles {
+    /// Whether the study lets a column be read as numbers.
+    pub(crate) fn may_be_numeric(&self, spec: &DataSpec, at: usize, name: &str) -> bool {
+        !self.left_out.contains(&at)
+            && self.group != Some(at)
+            && spec.kinds.get(name) != Some(&KindName::Category)
+    }
+
     /// Finds all columns that the study names; those that are not there are told at once.
     fn find(spec: &DataSpec, files: &Files) -> Result<Self, DataError> {
         let names: Vec<&str> = files.heads().iter().map(|head| head.name.as_str()).collect();

@@ -6,6 +6,7 @@ use crate::cell::{Notation, Parser};
 use crate::error::DataError;
 use crate::files::Files;
 use crate::seen::Seen;
+use std::collections::HashSet;
 
 /// The marks among some numbers: points first, then commas.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -24,10 +25,10 @@ impl Marks {
         }
     }
 
-    /// Those of all numeric columns.
-    pub(crate) fn of_file(columns: &[Seen]) -> Self {
+    /// Those of the numeric ones among `columns`.
+    pub(crate) fn of_file<'a>(columns: impl Iterator<Item = &'a Seen>) -> Self {
         let mut all = Self::default();
-        for marks in columns.iter().filter(|it| it.is_mostly_numbers()).map(|it| it.marks) {
+        for marks in columns.filter(|it| it.is_mostly_numbers()).map(|it| it.marks) {
             all.certain = [0, 1].map(|at| all.certain[at] || marks.certain[at]);
             all.ambiguous = [0, 1].map(|at| all.ambiguous[at] || marks.ambiguous[at]);
         }
@@ -49,6 +50,11 @@ impl Marks {
 
     pub(crate) fn is_ambiguous(self) -> bool {
         self.ambiguous.contains(&true)
+    }
+
+    /// Whether the dialect settles the mark: between commas, no other column makes `1.234` an integer.
+    pub(crate) fn are_plain_points(self, delimiter: Option<char>) -> bool {
+        delimiter == Some(',') && self.ambiguous == [true, false]
     }
 
     /// The convention of a delimiter. Semicolons come with either mark, but hardly with `1,234` for
@@ -73,12 +79,19 @@ pub(crate) fn of_held_out(
     files: &Files,
     notation: &Notation,
     stated: Option<char>,
+    ignored: &HashSet<&str>,
 ) -> Result<Vec<Option<char>>, DataError> {
     let columns =
         Seen::scan(files, &Parser::new(notation, false).for_columns(files.heads()), usize::MAX)?;
-    let file = Marks::of_file(&columns).for_file(files, stated);
-    Ok(columns
-        .iter()
-        .map(|it| it.marks.certain().or(file).filter(|_| it.is_mostly_numbers()))
-        .collect())
+    let voters = columns.iter().filter(|it| !ignored.contains(&*it.head.name));
+    let file = Marks::of_file(voters).for_file(files, stated);
+    let mark = |seen: &Seen| {
+        let is_plain = stated.is_none() && seen.marks.are_plain_points(files.delimiter());
+        seen.marks
+            .certain()
+            .or(is_plain.then_some('.'))
+            .or(file)
+            .filter(|_| seen.is_mostly_numbers())
+    };
+    Ok(columns.iter().map(mark).collect())
 }

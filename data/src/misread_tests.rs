@@ -85,7 +85,10 @@ fn an_empty_row_gets_a_prediction() {
         rows("region,x\n,\nnorth,1\n,\nsouth,2\n"),
         rows("region,x\nNA,NA\nnorth,1\nNA,NA\nsouth,2\n")
     );
-    says(&predict(&plan, "region,x\nnorth,1\n,\n").unwrap().warnings, "new.csv:3");
+    let warnings = predict(&plan, "region,x\nnorth,1\n,\n").unwrap().warnings;
+    says(&warnings[..1], "new.csv:3");
+    says(&warnings[1..], "column x: 1 value is missing, unlike in training");
+    says(&predict(&plan, "region,x\n,1\n,2\n").unwrap().warnings, "all 2 values are missing");
 }
 
 #[test]
@@ -273,6 +276,8 @@ fn the_keys_that_date_messages_advise_work() {
     says(&plan(&short, |_| ()).remarks, "data.dates = \"%y/%m/%d\" would fit too");
     let stated = plan(&short, |spec| spec.dates = vec!["%y/%m/%d".into()]);
     assert_eq!(holds(stated), "dates from 2023-01-01 to 2023-12-28 (%y/%m/%d)");
+    let serials = table("day,y\n", |row| format!("{},{}.5", 44_958 + row % 28, row % 7));
+    says(&plan(&serials, |_| ()).remarks, "set data.kinds.day = \"date\"");
     let serials = table("day,y\n", |row| match row {
         7 => "44986,1.5".to_owned(),
         _ => format!("2023-02-{},{}.5", 1 + row % 28, row % 7),
@@ -298,4 +303,87 @@ fn a_version_1_transform_ignores_alpha_as_it_did() {
     assert_eq!(pixels(&plan), [255]);
     plan.transform.version = 1;
     assert_eq!(pixels(&plan), [7]);
+}
+
+#[test]
+fn no_other_column_turns_points_between_commas_into_thousands() {
+    let holds = |plan: &DataPlan| plan.columns()[0].holds.clone();
+    let with =
+        |other: &str| table("x,s,y\n", |row| format!("{}.125,{other},{}", 1 + row % 3, row * row));
+    for other in ["\"1,2\"", "192.168.100.100"] {
+        let doubtful = plan(&with(other), |_| ());
+        assert_eq!(holds(&doubtful), "numbers from 1.125 to 3.125");
+        says(&doubtful.remarks, "another column has decimal commas");
+        let tabs = with(other).replace(',', "\t").replace("1\t2", "1,2");
+        let ignored = plan(&tabs, |spec| spec.leave_out = vec!["s".into()]);
+        assert_eq!((holds(&ignored), ignored.remarks.len()), (holds(&doubtful), 0));
+    }
+    let plan =
+        plan(&table("x,s,y\n", |row| format!("{}.5,{},{}.5", row % 3, row % 5, row % 7)), |_| ());
+    let x = |text| predict(&plan, text).unwrap().rows.numbers[0];
+    assert_eq!(
+        [x("x,s\n1.125,\"1,5\"\n"), x("x;s;ip\n1.125;1;10.100.100\n")],
+        [x("x,s\n1.125,1\n"); 2]
+    );
+}
+
+#[test]
+fn dotted_months_are_dates_and_times_of_day_are_seconds() {
+    let twin = |header: &str, cell: fn(usize) -> String| {
+        plan(&table(header, |row| format!("{},{}.5", cell(row), row % 7)), |_| ())
+            .transform
+            .columns
+            .remove(0)
+            .becomes
+    };
+    assert_eq!(
+        twin("m,y\n", |row| format!("{:02}.{}", 1 + row % 12, 2000 + row / 12)),
+        twin("m,y\n", |row| format!("{}-{:02}", 2000 + row / 12, 1 + row % 12))
+    );
+    assert_eq!(
+        twin("t,y\n", |row| format!("{}{}:13:07.5", ["", "0 days "][row % 2], row % 24)),
+        twin("t,y\n", |row| format!("{}.5", 3600 * (row % 24) + 787))
+    );
+}
+
+#[test]
+fn preambles_and_footers_of_any_width_are_skipped() {
+    let clean = plan(&sales(), |_| ());
+    for text in [
+        format!("Exported,2024-01-01,Rows,120\n{}", sales()),
+        format!("Report\nBy,Ann,2024-01-01\n\n{}", sales()),
+        sales() + "Total,1,999\nSource: ONS, 2024\nNotes\n© 2024\n______\n",
+    ] {
+        let found = plan(&text, |_| ());
+        assert_eq!((&found.problem, found.rows()), (&clean.problem, clean.rows()));
+        says(&found.remarks, "left out: ");
+    }
+    assert_eq!(plan(&sales().replacen("y\n", "y,\n", 1), |_| ()).problem, clean.problem);
+    assert!(refusal(&(sales() + "north,1"), |_| ()).contains("line 122 has 2"));
+    let named = table("x,y\n", |row| format!("r{row},{},{}.5", row % 5, row % 7));
+    says(&plan(&named, |_| ()).remarks, "one cell short");
+}
+
+#[test]
+fn json_rows_must_agree_on_the_case_of_a_key() {
+    let plan = plan(&sales(), |_| ());
+    let (lower, upper) = ("{\"region\":\"north\",\"x\":1}\n", "{\"region\":\"north\",\"X\":1}\n");
+    assert_eq!(predict(&plan, upper).unwrap().rows, predict(&plan, lower).unwrap().rows);
+    assert!(
+        predict(&plan, &[lower, upper].concat()).unwrap_err().contains("has both \"x\" and \"X\"")
+    );
+}
+
+#[test]
+fn a_series_to_predict_is_held_to_the_step_of_training() {
+    let series =
+        |time: fn(usize) -> usize| table("t,y\n", |row| format!("{},{}.5", time(row), row % 7));
+    let plan = plan(&series(|row| row), |spec| {
+        (spec.time, spec.window, spec.horizon) = (Some("t".into()), 3, 1)
+    });
+    let warnings = |time| predict(&plan, &series(time)).unwrap().warnings;
+    assert!(warnings(|row| row + 500).is_empty());
+    says(&warnings(|row| 7 * row), "a median step of 7, and training had 1");
+    says(&warnings(|row| row + row / 60 * 48), "from 59 to 108");
+    says(&warnings(|row| row / 2), "in 60 of 120 rows");
 }

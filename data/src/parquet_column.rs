@@ -137,7 +137,11 @@ fn decimal(column: &ColumnDescriptor) -> Option<Kind> {
 }
 
 /// A number in two's complement, the highest byte first.
-fn signed(bytes: &[u8]) -> f64 {
+fn signed(mut bytes: &[u8]) -> f64 {
+    // Wide decimals start with copies of the sign.
+    while let ([0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..], 17..) = (bytes, bytes.len()) {
+        bytes = &bytes[1..];
+    }
     let (high, low) = bytes.split_at(bytes.len().min(16));
     let start = if high.first().is_some_and(|byte| *byte >= 0x80) { -1 } else { 0 };
     let number = high.iter().fold(start, |number: i128, byte| (number << 8) | i128::from(*byte));

@@ -67,6 +67,7 @@ fn kept_columns_are_as_in_the_file() {
     let folder = Folder::with(&[("t.parquet", &file(1, Compression::SNAPPY))]);
     let transform = Transform {
         tone: None,
+        step: None,
         version: VERSION,
         notation: Notation::default(),
         columns: vec![Column {

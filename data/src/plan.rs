@@ -11,13 +11,12 @@ use crate::look::{Look, look};
 use crate::mistake::grouped;
 use crate::pass::Tell;
 use crate::problem::{Problem, Task};
-use crate::remarks::{
-    alike, blank_images, copies, gaps, of_reading, repeated_times, unlearnt, unused_parts,
-};
+use crate::remarks::{alike, blank_images, copies, of_reading, unlearnt, unused_parts};
 use crate::rows::Form;
 use crate::spec::{DataSpec, HeldBack, TaskKind};
 use crate::split::Split;
 use crate::task::TaskSeen;
+use crate::time_steps::TimeSteps;
 use crate::transform::{Becomes, Column, Transform};
 use crate::unlabelled::text_of;
 use std::path::Path;
@@ -87,7 +86,7 @@ impl DataSpec {
             },
             None => fit(self, &look, &kinds, &split, classes.as_deref())?,
         };
-        let Fitted { transform, target_scaling, giveaways } = fitted;
+        let Fitted { mut transform, target_scaling, giveaways } = fitted;
         remarks.extend(giveaways.iter().map(|name| {
             format!(
                 "column {name} gives the answer away and is left out; if rows to predict for have it \
@@ -102,9 +101,15 @@ impl DataSpec {
         remarks.extend(of_reading(&look));
         remarks.extend(unused_parts(self, &look));
         remarks.extend(copies(&look));
-        remarks.extend(gaps(self, &look));
+        if let (Some(at), true) = (look.roles.time, self.is_series())
+            && let Some(steps) = TimeSteps::of(&look.notes)
+        {
+            let seen = &look.columns[at];
+            let has_dates = seen.dates > 0 || look.parsers[at].spelling.time_unit.is_some();
+            remarks.extend(steps.warnings(&seen.head.name, has_dates, None));
+            transform.step = steps.median().filter(|_| !transform.is_legacy());
+        }
         remarks.extend(blank_images(&transform));
-        remarks.extend(repeated_times(self, &look));
         let inputs = transform.inputs();
         if inputs.width().is_empty() {
             let unused = transform.columns.iter().filter_map(|column| match &column.becomes {

@@ -1,17 +1,9 @@
 //! Warnings about a data set that can be read, but perhaps not as its owner means it.
 
-use crate::cell::as_iso;
 use crate::look::Look;
-use crate::mistake::{counted, grouped};
 use crate::spec::{DataSpec, HeldBack};
 use crate::split::Split;
 use crate::transform::Transform;
-
-/// A step this many times the median is a gap. Months differ by less.
-const GAP: f64 = 1.5;
-
-/// The same where long steps are frequent: weekends and most holidays are shorter.
-const IRREGULAR_GAP: f64 = 5.0;
 
 /// Parts that lie beside the data, and that the study does not name.
 pub(crate) fn unused_parts(spec: &DataSpec, look: &Look) -> Option<String> {
@@ -27,25 +19,6 @@ pub(crate) fn unused_parts(spec: &DataSpec, look: &Look) -> Option<String> {
     let names = others.join(", ");
     (!others.is_empty())
         .then(|| format!("not used: {names}; data.test and data.validation may name them"))
-}
-
-/// Steps of a series at one time: several series, most likely.
-pub(crate) fn repeated_times(spec: &DataSpec, look: &Look) -> Option<String> {
-    if !spec.is_series() || look.notes.times.is_empty() {
-        return None;
-    }
-    let time = |row: &u32| look.notes.times[*row as usize];
-    let same =
-        |rows: &Vec<u32>| rows.windows(2).filter(|two| time(&two[0]) == time(&two[1])).count();
-    let repeated: usize = look.notes.series().iter().map(same).sum();
-    let (name, of) = (&look.columns[look.roles.time?].head.name, grouped(look.notes.rows as u64));
-    (repeated > 0).then(|| {
-        format!(
-            "in {} of {of} rows column {name} is as in the row before; if the file holds several series, \
-             data.group names the column that tells them apart",
-            grouped(repeated as u64)
-        )
-    })
 }
 
 /// Labels that no training row has, so that no model can learn them.
@@ -86,29 +59,6 @@ pub(crate) fn copies(look: &Look) -> impl Iterator<Item = String> {
         )
     };
     look.rows.copies().into_iter().map(copy)
-}
-
-/// Windows are consecutive rows, however far apart in time.
-pub(crate) fn gaps(spec: &DataSpec, look: &Look) -> Option<String> {
-    let column = &look.columns[look.roles.time.filter(|_| spec.is_series())?];
-    let series = look.notes.series();
-    let pairs = series.iter().flat_map(|rows| rows.windows(2));
-    let steps = pairs.map(|rows| [0, 1].map(|at| look.notes.times[rows[at] as usize]));
-    let length = |[from, to]: &[f64; 2]| to - from;
-    let mut steps: Vec<_> = steps.filter(|step| length(step) > 0.0).collect();
-    steps.sort_unstable_by(|a, b| length(a).total_cmp(&length(b)));
-    let median = length(steps.get(steps.len() / 2)?);
-    let longer = |factor: f64| steps.iter().filter(|step| length(step) > factor * median).count();
-    let factor = if 10 * longer(GAP) > steps.len() { IRREGULAR_GAP } else { GAP };
-    let count = longer(factor);
-    let has_dates = column.dates > 0 || look.parsers[look.roles.time?].spelling.time_unit.is_some();
-    let [from, to] =
-        steps.last()?.map(|time| if has_dates { as_iso(time) } else { time.to_string() });
-    (count > 0).then(|| format!(
-        "column {} has {} of over {factor} median steps, the longest from {from} to {to}; windows span \
-         gaps unless a data.group column separates the stretches",
-        column.head.name, counted(count as u64, "gap", "gaps")
-    ))
 }
 
 /// What the readers skipped or guessed, and rows that are probably not examples.

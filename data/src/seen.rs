@@ -1,7 +1,7 @@
 //! What the cells of one column look like, over all rows. Counts; decides nothing.
 
 use crate::cell::number::{Mark, are_digits, zero_padded};
-use crate::cell::{Cell, Detail, EXACT, Parser, shortened};
+use crate::cell::{Cell, DOTTED_MONTH, Detail, EXACT, Parser, shortened};
 use crate::date_evidence::DateEvidence;
 use crate::error::DataError;
 use crate::files::Files;
@@ -41,6 +41,8 @@ pub(crate) struct Seen {
     /// Texts that are numbers but for a leading zero, and how many digits the longest has.
     pub(crate) codes: u64,
     code_digits: usize,
+    /// Those of them that are months such as `01.2024`.
+    dotted_months: u64,
     /// The first number or flag, and the smallest and largest of them.
     pub(crate) first: f64,
     pub(crate) low: f64,
@@ -164,6 +166,7 @@ impl Seen {
             missing_word: None,
             codes: 0,
             code_digits: 0,
+            dotted_months: 0,
             first: 0.0,
             low: f64::INFINITY,
             high: f64::NEG_INFINITY,
@@ -276,6 +279,7 @@ impl Seen {
                 self.first_texts.add(text, MARKERS_MAX, &place);
                 if zero_padded(text).is_some() {
                     self.codes += 1;
+                    self.dotted_months += u64::from(text.contains('.'));
                     self.code_digits =
                         self.code_digits.max(if are_digits(text) { text.len() } else { 0 });
                 }
@@ -323,8 +327,21 @@ impl Seen {
             && (self.numbers == 0 || self.high.to_string().len() <= self.code_digits)
     }
 
+    /// Whether the cells are `01.2024` to `12.2024`, of which the last three parse as numbers.
+    pub(crate) fn holds_dotted_months(&self) -> bool {
+        let are_months = self.dotted_months > 0
+            && self.is_mostly_numbers_or_codes()
+            && self.low > 10.0
+            && self.high < 13.0;
+        are_months || self.date_evidence.stated.as_deref() == Some(DOTTED_MONTH)
+    }
+
+    fn is_mostly_numbers_or_codes(&self) -> bool {
+        (self.numbers + self.codes) as f64 >= NEARLY_ALL * self.filled() as f64
+    }
+
     pub(crate) fn is_mostly_numbers(&self) -> bool {
-        self.numbers > 0 && (self.numbers + self.codes) as f64 >= NEARLY_ALL * self.filled() as f64
+        self.numbers > 0 && self.is_mostly_numbers_or_codes()
     }
 
     /// Also if their order is not known.

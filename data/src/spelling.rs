@@ -1,14 +1,30 @@
 //! Infers how the training data is written from the counts of a pass. A stated setting wins, then
-//! the column's own cells, then the other columns, then the delimiter.
+//! the column's own cells, then the dialect and the other columns.
 
 use crate::cell::timestamp::TimeUnit;
 use crate::cell::{Notation, Parser, Spelling};
+use crate::column_ref::ColumnRef;
 use crate::files::Files;
 use crate::format::Format;
+use crate::kind::key;
 use crate::look::Roles;
 use crate::marks::Marks;
 use crate::seen::{NEARLY_ALL, Seen};
 use crate::spec::{DataSpec, KindName, TaskKind};
+use std::ops::Range;
+
+/// Spreadsheet serials of 1950 to 2050, and parts of the names that their columns tend to have.
+const SERIALS: Range<f64> = 18_264.0..54_789.0;
+const DATE_NAMES: [&str; 6] = ["date", "day", "time", "month", "datum", "fecha"];
+
+/// The decimal marks of the columns that are read as numbers.
+pub(crate) fn marks_of(spec: &DataSpec, roles: &Roles, columns: &[Seen]) -> Marks {
+    let voters = columns
+        .iter()
+        .enumerate()
+        .filter(|(at, it)| roles.may_be_numeric(spec, *at, &it.head.name));
+    Marks::of_file(voters.map(|(_, seen)| seen))
+}
 
 /// The notation of the file, and a parser for each column.
 pub(crate) fn infer(
@@ -17,7 +33,7 @@ pub(crate) fn infer(
     roles: &Roles,
     columns: &[Seen],
 ) -> (Notation, Vec<Parser>) {
-    let (mut notation, marks) = (spec.notation(files), Marks::of_file(columns));
+    let (mut notation, marks) = (spec.notation(files), marks_of(spec, roles, columns));
     notation.decimal = marks.for_file(files, spec.decimal).unwrap_or('.');
     let is_shown = marks != Marks::default()
         && (marks.is_mixed() || notation.decimal == ',' || files.delimiter() != Some(','));
@@ -44,8 +60,16 @@ pub(crate) fn infer(
             is_declared || kind.is_none() && (!seen.is_mostly_numbers() || seen.holds_codes());
         let mut of_others = seen.date_evidence.candidates();
         of_others.retain(|it| orders.contains(it));
+        let by_dialect = seen.marks.are_plain_points(files.delimiter()).then_some('.');
         let spelling = Spelling {
-            decimal: seen.marks.certain().filter(|it| !is_stated && *it != notation.decimal),
+            dotted_months: seen.holds_dotted_months()
+                && matches!(kind, None | Some(KindName::Date))
+                && !is_declared,
+            decimal: seen
+                .marks
+                .certain()
+                .or(by_dialect)
+                .filter(|it| !is_stated && *it != notation.decimal),
             date_order: seen.date_evidence.order().or((of_others.len() == 1).then(|| of_others[0])),
             time_unit: (kind == Some(KindName::Date) && seen.numbers > 0)
                 .then(|| TimeUnit::of_range(seen.low, seen.high)),
@@ -91,13 +115,19 @@ pub(crate) fn doubts(
             && (files.delimiter() == Some(';') || example.cell.contains(','));
         let is_contradicted =
             seen.marks.is_mixed() || seen.marks.certain().is_some_and(|it| it != decimal);
-        if is_guess || is_contradicted {
+        // Outside semicolon files, `1,2` in another column may as well be a list.
+        let is_borrowed = spec.decimal.is_none()
+            && seen.marks.certain().is_none()
+            && file.certain() == Some(',')
+            && files.delimiter() != Some(';')
+            && !files.has_typed_numbers();
+        if is_guess || is_contradicted || is_borrowed {
             let value = parser.value((parser.parse(&example.cell).0, "")).unwrap_or(f64::NAN);
             let other = crate::cell::number::other_mark(decimal);
-            let why = if is_guess {
-                "nothing shows the decimal mark"
-            } else {
-                "other cells use another decimal mark"
+            let why = match (is_guess, is_borrowed) {
+                (true, _) => "nothing shows the decimal mark",
+                (_, true) => "another column has decimal commas",
+                _ => "other cells use another decimal mark",
             };
             doubts.push(format!("column {name}: {why}, and {example} is read as {value}; if that is wrong, set data.decimal = \"{other}\""));
         }
@@ -105,6 +135,25 @@ pub(crate) fn doubts(
     if let ([one, other, ..], true) = (&seen.units[..], seen.is_mostly_numbers()) {
         doubts.push(format!(
             "column {name} mixes the units {one} and {other}, which are dropped, not converted"
+        ));
+    }
+    if parser.spelling.time_unit == Some(TimeUnit::Seconds) && seen.high.abs() < 1e8 {
+        doubts.push(format!(
+            "column {name} is read as Unix seconds, around 1970; for digits such as 210131, set data.dates = \"%y%m%d\""
+        ));
+    }
+    if dates.stated.as_ref().is_some_and(|it| it.contains("%Z")) {
+        doubts.push(format!("column {name}: an unknown or ambiguous zone such as IST is read as UTC; a numeric offset is exact"));
+    }
+    let may_be_serials = seen.is_mostly_numbers()
+        && !spec.kinds.contains_key(name)
+        && SERIALS.contains(&seen.low)
+        && SERIALS.contains(&seen.high)
+        && DATE_NAMES.iter().any(|it| name.to_lowercase().contains(it));
+    if may_be_serials && spec.target != Some(ColumnRef::Name(name.clone())) {
+        doubts.push(format!(
+            "column {name} is read as numbers; if they are spreadsheet dates, set data.kinds.{} = \"date\"",
+            key(name)
         ));
     }
     let has_short_years =

@@ -50,7 +50,8 @@ pub(crate) fn task(
     }
     if target.filled() > 0 && target.is_constant() && look.notes.labels.len() == Some(1) {
         let problem = format!("column {name}, the target, is the same in every row");
-        mistakes.push(Mistake::new(problem, &[], "expected two different values".to_owned()));
+        let kept = kept.map_or_else(String::new, |kept| format!("; {kept}"));
+        mistakes.push(Mistake::new(problem, &[], format!("expected two different values{kept}")));
         return None;
     }
     let labels = look.notes.labels.len();
@@ -64,7 +65,7 @@ pub(crate) fn task(
             seen(TaskKind::Classification, "the study says so")
         }
         Some(TaskKind::Classification) => {
-            mistakes.push(too_many_labels(target, "more than 65,536"));
+            mistakes.push(too_many_labels(target, None));
             None
         }
         None if look.rows.data().format() == Format::Images && labels.is_some() => {
@@ -82,11 +83,11 @@ pub(crate) fn task(
                 seen(TaskKind::Classification, &format!("its cells are {labels} different words"))
             }
             Some(labels) => {
-                mistakes.push(too_many_labels(target, &grouped(labels as u64)));
+                mistakes.push(too_many_labels(target, Some(labels)));
                 None
             }
             None => {
-                mistakes.push(too_many_labels(target, "more than 65,536"));
+                mistakes.push(too_many_labels(target, None));
                 None
             }
         },
@@ -103,21 +104,36 @@ fn is_numeric(target: &Seen, labels: Option<usize>) -> bool {
 /// A target that was inferred to be classes, and may be a quantity.
 pub(crate) fn doubtful_classes(target: &Seen, look: &Look) -> Option<String> {
     let (name, classes) = (&target.head.name, look.notes.labels.len()?);
-    match odd_cells(target, Expected::Numbers, CLASSES) {
-_ if 2 * Expected::Numbers.fitting(target) <= target.filled() => None,
-Some(Mistake { problem, examples, .. }) => Some(format!(
-"{problem}, such as {}, so the task is classification; for data.task = \"regression\", {}", examples.first()?, Expected::Numbers.fix(target))),
-None => (classes > DOUBTFUL_CLASSES).then(|| format!(
-"the {classes} distinct integers in the target {name} are taken as classes; for a count or \
-             a score, set data.task = \"regression\"")),
-}
+    if 2 * Expected::Numbers.fitting(target) <= target.filled() {
+        return None;
+    }
+    let regression = "data.task = \"regression\"";
+    let Some(Mistake { problem, examples, .. }) = odd_cells(target, Expected::Numbers, CLASSES)
+    else {
+        let taken =
+            format!("the {classes} distinct integers in the target {name} are taken as classes");
+        return (classes > DOUBTFUL_CLASSES)
+            .then(|| format!("{taken}; for a count or a score, set {regression}"));
+    };
+    let (example, fix) = (examples.first()?, Expected::Numbers.fix(target));
+    Some(format!(
+        "{problem}, such as {example}, so the task is classification; for {regression}, {fix}"
+    ))
 }
 
-fn too_many_labels(target: &Seen, labels: &str) -> Mistake {
-    let problem =
-        format!("column {}, the target, holds {labels} different texts", target.head.name);
-    let advice = "expected numbers, or labels that come up again and again".to_owned();
-    Mistake::new(problem, &target.first_texts.cells, advice)
+fn too_many_labels(target: &Seen, labels: Option<usize>) -> Mistake {
+    let (count, advice) = match labels {
+        Some(labels) => {
+            (grouped(labels as u64), format!("if these are the classes, set {CLASSES}"))
+        }
+        None => ("more than 65,536".to_owned(), "that is the limit".to_owned()),
+    };
+    let problem = format!("column {}, the target, holds {count} different texts", target.head.name);
+    Mistake::new(
+        problem,
+        &target.first_texts.cells,
+        format!("expected numbers, or labels that recur; {advice}"),
+    )
 }
 
 /// Whole numbers may be classes or values.

@@ -27,6 +27,9 @@ pub struct Transform {
     pub horizon: u32,
     /// Of a series: the column that orders its steps.
     pub time: Option<String>,
+    /// Of a series: the median step of that column, in seconds if it holds dates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<f64>,
     /// The column that tells several series apart.
     pub group: Option<String>,
     /// How image files become bytes.
@@ -44,6 +47,7 @@ impl Default for Transform {
             steps: 1,
             horizon: 0,
             time: None,
+            step: None,
             group: None,
             tone: None,
         }

@@ -18,6 +18,7 @@ use crate::problem::{Problem, Task};
 use crate::rows::{Cells, Chunk, Form, Places};
 use crate::seen::Seen;
 use crate::source::Source;
+use crate::time_steps::TimeSteps;
 use crate::transform::{Becomes, Transform, VERSION, moment_as_text};
 use decimals::Decimals;
 use layout::Layout;
@@ -114,7 +115,8 @@ impl Source {
         }
         let seen = Seen::scan(files, &parsers, usize::MAX)?;
         layout.refuse_unnamed_index(transform, &seen[0])?;
-        let decimals = Decimals::new(stated, transform, files, &seen);
+        let numeric = columns().filter(|(it, _)| matches!(it.becomes, Becomes::Number { .. }));
+        let decimals = Decimals::new(stated, transform, files, &seen, numeric.map(|(_, at)| at));
         columns().for_each(|(column, at)| {
             parsers[at].spelling.decimal = Some(decimals.of_column(column, at))
         });
@@ -166,6 +168,10 @@ impl Source {
                 .filter_map(|it| decimals.warning(it))
                 .chain(checks.iter().flat_map(SchemaCheck::warnings)),
         ));
+        if let Some((at, steps)) = time.zip(TimeSteps::of(&notes)) {
+            let has_dates = seen[at].dates > 0 || parsers[at].spelling.time_unit.is_some();
+            warnings.extend(steps.warnings(&heads[at].name, has_dates, transform.step));
+        }
         let mistakes: Vec<_> = checks.iter().filter_map(SchemaCheck::mistake).collect();
         if !mistakes.is_empty() {
             return Err(DataError::Mistakes(Mistakes(mistakes)));

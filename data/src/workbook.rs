@@ -8,7 +8,7 @@ use crate::error::DataError;
 use crate::format::Format;
 use crate::{formula, input};
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx, XlsxError};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -64,7 +64,11 @@ pub(crate) fn to_csv(
             *best
         }
     };
-    Ok(file.with_content(guarded(&path, || convert(&mut book, sheet))?))
+    let total = guarded(&path, || totals_row(&mut book, sheet))?;
+    file.warnings.extend(
+        total.map(|row| format!("left out: {path}:{}, the totals row of a table", row + 1)),
+    );
+    Ok(file.with_content(guarded(&path, || convert(&mut book, sheet, total))?))
 }
 
 fn guarded<T>(path: &str, read: impl FnOnce() -> Result<T, XlsxError>) -> Result<T, DataError> {
@@ -99,25 +103,51 @@ fn relevance(book: &mut Workbook, sheet: &str, names: &HashSet<String>) -> Resul
     Ok(u8::from(first.is_some()))
 }
 
-fn convert(book: &mut Workbook, sheet: &str) -> Result<NamedTempFile, XlsxError> {
+/// The one row with `SUBTOTAL` formulas, which Excel writes below a table. It may have no label.
+fn totals_row(book: &mut Workbook, sheet: &str) -> Result<Option<u32>, XlsxError> {
+    let (mut cells, mut total, mut last) = (book.worksheet_cells_reader(sheet)?, None, 0);
+    while let Some(cell) = cells.next_formula()? {
+        last = cell.get_position().0;
+        if cell.get_value().starts_with("SUBTOTAL(") && *total.get_or_insert(last) != last {
+            return Ok(None);
+        }
+    }
+    Ok(total.filter(|row| *row == last))
+}
+
+/// A cell that is merged with those below it stands in each of their rows.
+fn convert(
+    book: &mut Workbook,
+    sheet: &str,
+    skipped: Option<u32>,
+) -> Result<NamedTempFile, XlsxError> {
     // A sheet's own `dimension` is optional, and counts formatted empty cells.
     let (mut left, mut right) = (COLUMNS_MAX, 0);
     each_cell(book, sheet, |_, column, _| {
         (left, right) = (left.min(column), right.max(column));
         Ok(())
     })?;
+    let merged = book.merge_cells_by_sheet_name(sheet)?;
+    let last_rows: HashMap<_, _> = merged.iter().map(|it| (it.start, it.end.0)).collect();
     let mut out = BufWriter::new(NamedTempFile::new()?);
-    let commas = |from: u32, to: u32| ",".repeat(to.saturating_sub(from) as usize);
-    let (mut line, mut at) = (0, left);
+    // The text of each column, and the last row that it holds for.
+    let mut cells = vec![(String::new(), 0); (right + 1).saturating_sub(left) as usize];
+    let mut write = |cells: &[(String, u32)], row: u32| {
+        let texts = cells.iter().map(|(text, last)| if row <= *last { &**text } else { "" });
+        writeln!(out, "{}", texts.collect::<Vec<_>>().join(","))
+    };
+    let mut line = 0;
     each_cell(book, sheet, |row, column, value| {
-        while line < row {
-            writeln!(out, "{}", commas(at, right))?;
-            (line, at) = (line + 1, left);
+        if Some(row) == skipped {
+            return Ok(());
         }
+        (std::mem::replace(&mut line, row)..row).try_for_each(|row| write(&cells, row))?;
         let text = formula::escape(&text_of(value)).replace(['\r', '\n'], " ").replace('"', "\"\"");
-        write!(out, "{}\"{text}\"", commas(std::mem::replace(&mut at, column), column))
+        let last = last_rows.get(&(row, column)).copied().unwrap_or(row).max(row);
+        cells[(column - left) as usize] = (format!("\"{text}\""), last);
+        Ok(())
     })?;
-    writeln!(out, "{}", commas(at, right))?;
+    write(&cells, line)?;
     Ok(out.into_inner().map_err(|error| error.into_error())?)
 }
 

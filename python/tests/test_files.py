@@ -1,6 +1,7 @@
 """Files as other libraries write them give the rows of their clean twin."""
 
 import csv
+import decimal
 import io
 import pathlib
 import shutil
@@ -13,6 +14,7 @@ try:
     import numpy
     import openpyxl
     import pandas
+    import pyarrow
     from PIL import Image, ImageOps
 except ImportError as error:
     raise unittest.SkipTest(f"no {error.name}") from error
@@ -77,7 +79,9 @@ class Files(unittest.TestCase):
             types = {"seen": f"datetime64[{unit}]", "took": f"timedelta64[{unit}]", "rate": width}
             paths.append(f"{codec}.parquet")
             table().astype(types).to_parquet(self.folder / paths[-1], compression=codec)
-        self.assert_twins(paths)
+        wide = table()["rate"].map(decimal.Decimal).astype(pandas.ArrowDtype(pyarrow.decimal256(76, 38)))
+        table().assign(rate=wide).to_parquet(self.folder / "wide.parquet")
+        self.assert_twins([*paths, "wide.parquet"])
 
     def test_text_in_any_encoding(self):
         frame = as_text(table())
@@ -105,6 +109,22 @@ class Files(unittest.TestCase):
         sheet.delete_rows(124)
         book.save(self.folder / "book.xlsx")
         self.assert_twins(["book.xlsx"])
+
+    def test_merged_cells_and_the_totals_row_of_a_table(self):
+        frame = as_text(table()).sort_values("town", kind="stable")
+        frame.to_csv(self.folder / "clean.csv", index=False)
+        frame.set_index(["town", "rate"]).to_excel(self.folder / "merged.xlsx", engine="openpyxl")
+        book = openpyxl.Workbook()
+        for row in [
+            list(frame),
+            *frame.astype(object).values.tolist(),
+            [None, 0, None, 0, "=SUBTOTAL(109,E2:E121)"],
+        ]:
+            book.active.append(row)
+        book.save(self.folder / "table.xlsx")
+        run, _ = self.train("clean.csv")
+        for path in ["merged.xlsx", "table.xlsx"]:
+            self.assertEqual(self.inputs(run, path), self.inputs(run, "clean.csv"), path)
 
     def test_an_encoding_can_be_stated(self):
         frame = as_text(table()).assign(y=["да", "нет"] * 60, town="x", rate=numpy.arange(120) % 9)
@@ -184,3 +204,5 @@ class Files(unittest.TestCase):
         run, printed = self.train("deep", "")
         self.assertIn("from 1000 to 1255 are stretched", printed)
         self.assertEqual(self.inputs(run, "deep"), self.inputs(run, "flat"))
+        predicted = self.wallaby("predict", self.train("flat", "")[0], "--data", "deep")
+        self.assertIn("keep only their high byte", predicted.stderr)

@@ -352,7 +352,7 @@ fn encoding(field: &Field<'_>, report: &mut Report) -> Option<String> {
         Content::Text(name) if is_encoding(name) => Some(name.clone()),
         _ => {
             field.wrong(
-                "expected an encoding such as \"windows-1252\", \"shift_jis\" or \"utf-16\"",
+                "expected an encoding such as \"windows-1252\", \"shift_jis\" or \"utf-16\"; convert DOS code pages such as cp850 with `iconv -f cp850 -t utf-8`",
                 report,
             );
             None

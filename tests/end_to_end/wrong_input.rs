@@ -63,7 +63,7 @@ fn more_partitions_than_rows_are_refused() {
 
 #[test]
 fn data_that_is_no_text_is_refused() {
-    refused_data(b"a,b,label\n1,2,x\n1,\xff\xfe,y\n", &[]).complains("classes.csv:3: not UTF-8");
+    refused_data(b"a,b,label\n1,2,x\n1,\xff\0,y\n", &[]).complains("classes.csv:3: not UTF-8");
     refused_data([0x1f, 0x8b, 0, 0], &[]);
 }
 

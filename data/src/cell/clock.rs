@@ -1,9 +1,10 @@
 //! The time of day within a date, with its UTC offset. A time without an offset is taken as UTC.
 
 use super::date::Spans;
+use super::number::are_digits;
 
-/// Hours east of UTC: the zones of RFC 2822, and others whose abbreviation has one meaning.
-const ZONES: [(&str, i32); 17] = [
+/// Hours east of UTC: the zones of RFC 2822, and others whose abbreviation has one usual meaning.
+const ZONES: [(&str, i32); 31] = [
     ("Z", 0),
     ("UTC", 0),
     ("GMT", 0),
@@ -21,6 +22,20 @@ const ZONES: [(&str, i32); 17] = [
     ("EEST", 3),
     ("JST", 9),
     ("KST", 9),
+    ("WET", 0),
+    ("WEST", 1),
+    ("BST", 1),
+    ("SAST", 2),
+    ("MSK", 3),
+    ("HKT", 8),
+    ("SGT", 8),
+    ("AEST", 10),
+    ("AEDT", 11),
+    ("NZST", 12),
+    ("NZDT", 13),
+    ("HST", -10),
+    ("AKST", -9),
+    ("AKDT", -8),
 ];
 
 pub(super) struct Time {
@@ -58,6 +73,25 @@ pub(super) fn parse(text: &str, start: usize, spans: Spans<'_>) -> Option<Time> 
         fraction,
         end: cursor.at,
     })
+}
+
+/// The seconds in `07:13:00`, `100:00:00.5` or pandas' `2 days 07:13:00`.
+pub(super) fn duration(text: &str) -> Option<f64> {
+    let (rest, seconds) = text.rsplit_once(':')?;
+    let (rest, minutes) = rest.split_once(':')?;
+    let (days, hours) = rest.split_once(" days ").unwrap_or(("0", rest));
+    let integer = |it: &str| it.parse::<u32>().ok().filter(|_| are_digits(it)).map(f64::from);
+    let sixtieth = |it: &str| integer(it).filter(|value| it.len() == 2 && *value < 60.0);
+    let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
+    let fraction = format!("0.{fraction}").parse::<f64>().ok().filter(|_| are_digits(fraction))?;
+    let hours = 24.0 * integer(days)? + integer(hours)?;
+    Some(3600.0 * hours + 60.0 * sixtieth(minutes)? + sixtieth(whole)? + fraction)
+}
+
+/// Seconds east of UTC, of a known abbreviation or a numeric offset.
+pub(super) fn offset_of(zone: &str) -> Option<i32> {
+    let mut cursor = Cursor { text: zone, at: 0, spans: &mut |_, _| () };
+    cursor.offset().filter(|_| cursor.at == zone.len())
 }
 
 struct Cursor<'a, 's> {

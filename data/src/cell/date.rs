@@ -173,6 +173,7 @@ impl<'a> Parts<'a> {
                     continue;
                 }
                 (_, "") if is_complete && matches!(first, ':' | '_') => continue,
+                (_, "") if first == ':' && parts.fields[0].shape == Shape::Digits(4) => continue,
                 _ if named(word, &WEEKDAYS).is_some() => {
                     spans(start..at, if word.len() == 3 { "%a" } else { "%A" });
                     continue;
@@ -191,7 +192,9 @@ impl<'a> Parts<'a> {
         let gap = |at: usize| &self.text[self.fields[at].end..self.fields[at + 1].start];
         let is_separated = || gap(0) == gap(1) && matches!(gap(0), "-" | "/" | "." | ". ");
         Some(match (self.fields.map(|it| it.shape), order) {
-            ([Digits(4), Digits(1 | 2), Digits(1 | 2)], _) if is_separated() || gap(0) == "年" => {
+            ([Digits(4), Digits(1 | 2), Digits(1 | 2)], _)
+                if is_separated() || gap(0) == "年" || gap(0) == ":" && self.has_time =>
+            {
                 &["%Y", "%m", "%d"]
             }
             ([Digits(8), Absent, _], _) if self.has_time => &["%Y%m%d"],
@@ -267,7 +270,7 @@ mod tests {
             ),
             (
                 "2023-01-14T13:00:00",
-                "2023-01-14 13:00:00+00|2023-01-14 13:00:00 UTC|2023-01-14T18:30:00.000000+0530|2023-01-14-13:00:00|2023-01-14T08:00-05:00|1/14/2023 1:00\u{202f}PM|14/01/23 13:00|20230114T130000Z|Sat Jan 14 14:00:00 CET 2023|14/Jan/2023:06:00:00 -0700|2023-01-14T14:00+01:00[Europe/Paris]|Sat Jan 14 2023 14:00:00 GMT+0100 (Central European Time)|2023-01-14T13|2023-01-14-13.00.00.000000|2023-01-14 14:00:00 +0100 CET",
+                "2023-01-14 13:00:00+00|2023-01-14 13:00:00 UTC|2023-01-14T18:30:00.000000+0530|2023-01-14-13:00:00|2023-01-14T08:00-05:00|1/14/2023 1:00\u{202f}PM|14/01/23 13:00|20230114T130000Z|Sat Jan 14 14:00:00 CET 2023|14/Jan/2023:06:00:00 -0700|2023-01-14T14:00+01:00[Europe/Paris]|Sat Jan 14 2023 14:00:00 GMT+0100 (Central European Time)|2023-01-14T13|2023:01:14 13:00:00|2023-01-14-13.00.00.000000|2023-01-14 14:00:00 +0100 CET",
             ),
             (
                 "1969-12-31T23:59:59.250",

@@ -1,11 +1,12 @@
 //! Reads the cells of one column. Training and prediction share it, and a result depends on the
 //! cell and the parser alone.
 
+use super::clock;
 use super::date::{Date, FieldOrder};
 use super::number::{self, Mark, are_digits, zero_padded};
 use super::text::normalised;
 use super::timestamp::{TimeUnit, in_format};
-use super::{Cell, EXACT, Notation, Spelling};
+use super::{Cell, DOTTED_MONTH, EXACT, Notation, Spelling};
 use crate::rows::{Cells, ColumnHead, Form};
 use crate::transform::moment_as_text;
 use std::borrow::Cow;
@@ -95,7 +96,9 @@ impl Parser {
     pub(crate) fn parse<'a>(&'a self, text: &'a str) -> (Cell, Detail<'a>) {
         let shared = &*self.shared;
         let number = number::parse(text, self.decimal());
-        let is_final = !shared.legacy && (shared.formats.is_empty() || self.spelling.numeric);
+        let is_final = !shared.legacy
+            && !self.spelling.dotted_months
+            && (shared.formats.is_empty() || self.spelling.numeric);
         match number {
             Some(number) if is_final && !shared.sentinels.contains(&number.value) => (
                 Cell::Number(number.value),
@@ -126,7 +129,8 @@ impl Parser {
             return (Cell::Missing, Detail::None);
         }
         let date = |time: f64| Cell::Date(if shared.legacy { time.floor() } else { time });
-        for format in &shared.formats {
+        let own = self.spelling.dotted_months.then_some(DOTTED_MONTH);
+        for format in shared.formats.iter().map(String::as_str).chain(own) {
             if let Some(time) = in_format(text, format, shared.legacy) {
                 return (date(time), Detail::Format(format));
             }
@@ -137,6 +141,9 @@ impl Parser {
         if let Some(found) = Date::parse(text) {
             let time = found.resolve(shared.orders.iter().copied().chain(self.spelling.date_order));
             return (time.map_or(Cell::Text, date), Detail::Date(found));
+        }
+        if let Some(seconds) = clock::duration(text).filter(|_| !shared.legacy) {
+            return (Cell::Number(seconds), Detail::Number { mark: Mark::None, unit: "" });
         }
         let flags = [("true", true), ("yes", true), ("false", false), ("no", false)];
         if let Some((_, flag)) = flags.iter().find(|(word, _)| text.eq_ignore_ascii_case(word)) {

@@ -1,5 +1,6 @@
 //! Unix times: from a `strftime` format, from numbers in some unit, and back to ISO 8601.
 
+use super::clock::offset_of;
 use chrono::format::{Parsed, StrftimeItems, parse};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime};
 use serde::{Deserialize, Serialize};
@@ -127,7 +128,10 @@ pub(crate) fn in_format(text: &str, format: &str, legacy: bool) -> Option<f64> {
         .filter(|day| day.year() >= 1000)?
         .and_time(parsed.to_naive_time().unwrap_or(NaiveTime::MIN))
         .and_utc();
-    let seconds = time.timestamp() - i64::from(parsed.offset().unwrap_or(0));
+    // chrono skips what stands at `%Z`.
+    let zone =
+        || text.split(' ').skip(1).find_map(offset_of).filter(|_| !legacy && format.contains("%Z"));
+    let seconds = time.timestamp() - i64::from(parsed.offset().or_else(zone).unwrap_or(0));
     Some(seconds as f64 + f64::from(parsed.nanosecond().unwrap_or(0)) / 1e9)
 }
 
@@ -161,6 +165,12 @@ mod tests {
             in_format("1970|02 03h +0100", "%Y|%m %Hh %z", false),
             Some(31.0 * DAY + 7200.0)
         );
+        for zone in ["BST", "+0100"] {
+            assert_eq!(
+                in_format(&format!("1970-01-01 01:00 {zone}"), "%F %R %Z", false),
+                Some(0.0)
+            );
+        }
         assert_eq!(in_format("30.02.2020", "%d.%m.%Y", false), None);
     }
 

@@ -32,6 +32,7 @@ impl<'a> Decimals<'a> {
         transform: &'a Transform,
         files: &'a Files,
         columns: &'a [Seen],
+        numeric: impl Iterator<Item = usize>,
     ) -> Self {
         let was_mixed = transform.columns.iter().any(|it| it.spelling.decimal.is_some());
         let keeps_mixed_marks = was_mixed && files.delimiter() == transform.notation.delimiter;
@@ -40,7 +41,7 @@ impl<'a> Decimals<'a> {
             transform,
             files,
             columns,
-            of_file: Marks::of_file(columns),
+            of_file: Marks::of_file(numeric.map(|at| &columns[at])),
             keeps_mixed_marks,
         }
     }
@@ -84,9 +85,18 @@ impl<'a> Decimals<'a> {
             return self.stated.decimal.or(self.fixed(column)).unwrap_or(by_delimiter);
         }
         let own = self.columns[at].marks;
-        let mark =
-            self.stated.decimal.or(own.certain()).or(self.fixed(column)).or(self.of_file.certain());
-        mark.or(self.conventional(column, own)).unwrap_or('.')
+        self.stated
+            .decimal
+            .or(own.certain())
+            .unwrap_or_else(|| self.beside(column, own, self.of_file))
+    }
+
+    /// The mark of ambiguous numbers with the marks `own`, beside `others`.
+    fn beside(&self, column: &Column, own: Marks, others: Marks) -> char {
+        let by_others = others
+            .certain()
+            .filter(|it| *it == '.' || !own.are_plain_points(self.files.delimiter()));
+        self.fixed(column).or(by_others).or(self.conventional(column, own)).unwrap_or('.')
     }
 
     /// Rejects a cell that would be read otherwise if its row stood alone.
@@ -116,11 +126,7 @@ impl<'a> Decimals<'a> {
             for (Found { column, parser, .. }, mark, cell) in ambiguous.drain(..) {
                 let mut own = Marks::default();
                 own.add(mark);
-                let alone = self
-                    .fixed(column)
-                    .or(of_row.certain())
-                    .or(self.conventional(column, own))
-                    .unwrap_or('.');
+                let alone = self.beside(column, own, of_row);
                 let mark = parser.decimal();
                 if alone != mark && !self.may_be_legacy_grouping(column) {
                     let problem = format!(

@@ -33,6 +33,18 @@ impl Layout {
         let files = find_files(source, transform, parser, &mut warnings)?;
         let (heads, columns) = (files.heads(), &transform.columns);
         let index = Index::new(heads, columns.iter().map(|it| &*it.name));
+        // A row with the other key would be read differently if it stood alone.
+        let twin = |it: &Column| Some((it.name.clone(), index.twin(&it.name)?));
+        let mut used =
+            columns.iter().filter(|it| it.is_used() && files.format() == Format::JsonLines);
+        if let Some((name, at)) = used.find_map(twin) {
+            let problem = format!(
+                "{}: has both {name:?} and {:?}, expected one spelling of a key",
+                files.name(),
+                heads[at].name
+            );
+            return Err(DataError::Key { key: "path", problem });
+        }
         let has_no_names = heads.iter().enumerate().all(|(at, head)| head.name == unnamed(at));
         let by_position = has_no_names || columns.iter().all(is_unnamed);
         let has_index = by_position
@@ -88,6 +100,13 @@ impl Layout {
             let hint = match files.format() {
                 _ if matches!(first.becomes, Becomes::Image { .. }) => {
                     "; paths of images must name PNG or JPEG files, relative to the table"
+                }
+                _ if files
+                    .left_out()
+                    .iter()
+                    .any(|it| it.starts_with(&format!("{} (", first.name))) =>
+                {
+                    "; it holds lists or objects, expected a single value in every row"
                 }
                 Format::JsonLines => "; null stands for a missing value",
                 _ => "",

@@ -121,10 +121,17 @@ impl<'a> SchemaCheck<'a> {
             }
             _ => None,
         };
-        let had_gaps = !matches!(
-            column.becomes,
-            Becomes::Number { gaps: false, .. } | Becomes::Date { gaps: false, .. }
-        );
+        let missing = match column.becomes {
+            _ if seen.missing == 0 => None,
+            Becomes::Number { gaps: false, .. } | Becomes::Date { gaps: false, .. } => {
+                Some(format!(
+                    "{} missing, unlike in training, and imputed",
+                    counted(seen.missing, "value is", "values are")
+                ))
+            }
+            _ => (self.filled == 0 && seen.missing > 1)
+                .then(|| format!("all {} values are missing", seen.missing)),
+        };
         let has_short_years =
             matches!(column.becomes, Becomes::Date { .. }) && seen.date_evidence.has_short_years;
         let warnings = [
@@ -145,9 +152,7 @@ impl<'a> SchemaCheck<'a> {
                     counted(seen.flags, "boolean", "booleans")
                 )
             }),
-            (!had_gaps && self.filled == 0 && seen.missing > 1).then(|| {
-                format!("all {} values are missing, and none was in training", seen.missing)
-            }),
+            missing,
             has_short_years.then(|| {
                 format!(
                     "two-digit years give dates from {} to {}; --dates states another order",
