@@ -38,6 +38,7 @@ impl Album {
     pub(crate) fn in_folder(
         folder: &Path,
         size: Option<[u32; 2]>,
+        legacy_files: bool,
     ) -> Result<Option<Self>, DataError> {
         let is_training = |path: &PathBuf| path.is_dir() && named(path, &["train", "training"]);
         let is_other =
@@ -53,6 +54,7 @@ impl Album {
         let root = training.filter(|_| !others.is_empty()).map_or(folder, |training| training);
         let (mut paths, mut skipped) = (Vec::new(), Examples::default());
         collect(root, DEPTH_MAX, &mut paths, &mut skipped)?;
+        paths.retain(|path| !legacy_files || version_1_read(&name(root, path)));
         match paths.is_empty() {
             true => Ok(None),
             false => {
@@ -154,6 +156,12 @@ fn collect(
         }
     }
     Ok(())
+}
+
+fn version_1_read(relative: &str) -> bool {
+    let name = relative.to_ascii_lowercase();
+    [".png", ".jpg", ".jpeg"].iter().any(|end| name.ends_with(end))
+        && !name.split('/').any(|part| part.starts_with('_'))
 }
 
 fn has_picture(path: &Path) -> bool {

@@ -49,7 +49,6 @@ fn data_files(folder: &Path, name: &str) -> Result<impl Iterator<Item = PathBuf>
 }
 
 fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
-    refuse_versioned(folder)?;
     let mut files: Vec<PathBuf> = data_files(folder, name)?.collect();
     if files.is_empty() {
         values(folder, &mut files)?;
@@ -64,6 +63,12 @@ fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
         "a folder without data files",
         "CSV, xlsx, Parquet, JSON lines, NumPy, IDX, PNG or JPEG files",
     )
+}
+
+/// One file of such a table may be read by its name; a folder or a pattern may not.
+pub(crate) fn refuse_versioned_tables(path: &Path, files: &[DataFile]) -> Result<(), DataError> {
+    let folders: BTreeSet<&Path> = files.iter().filter_map(|file| file.path.parent()).collect();
+    folders.into_iter().filter(|_| !path.is_file()).try_for_each(refuse_versioned)
 }
 
 /// Rejects a table whose log says which of its files count, and any partition of one.
@@ -167,12 +172,6 @@ fn matching(pattern: &str) -> Result<Vec<DataFile>, DataError> {
     let visible = |path: &PathBuf| !is_hidden(path) && path.is_file();
     let mut files: Vec<PathBuf> = found.filter_map(Result::ok).filter(visible).collect();
     files.sort();
-    files
-        .iter()
-        .filter_map(|it| it.parent())
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .try_for_each(refuse_versioned)?;
     some(files, pattern, "matches no file", "a pattern such as data/*.csv")
 }
 

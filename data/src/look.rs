@@ -61,7 +61,8 @@ pub(crate) struct Notes {
 pub(crate) fn look(spec: &DataSpec, tell: Tell) -> Result<Look, DataError> {
     let stored = spec.stored.as_deref();
     let find = |source: &Source| {
-        Source { legacy: stored.is_some(), ..source.clone() }.find(spec.target.as_ref())
+        Source { legacy: stored.is_some(), legacy_files: stored.is_some(), ..source.clone() }
+            .find(spec.target.as_ref())
     };
     let mut data = find(&spec.source)?;
     if let Some((_, transform)) = stored {

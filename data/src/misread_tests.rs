@@ -387,3 +387,23 @@ fn a_series_to_predict_is_held_to_the_step_of_training() {
     says(&warnings(|row| row + row / 60 * 48), "from 59 to 108");
     says(&warnings(|row| row / 2), "in 60 of 120 rows");
 }
+
+#[test]
+fn a_stored_version_1_study_is_rebuilt_from_the_files_that_it_had() {
+    let text = sales();
+    let folder = Folder::with(&["d/train.csv", "d/test.csv"].map(|name| (name, text.as_bytes())));
+    for n in 0..30 {
+        folder.write(
+            &format!("p/{}/{}{n}.png", n % 2, ["", "", "_DSC"][n % 3]),
+            &png(1, 1, &[n as u8]),
+        );
+    }
+    for (path, target, then) in [("d", Some("y".into()), 240), ("p", None, 20)] {
+        let today = plan_in(&folder, path, |spec| spec.target.clone_from(&target));
+        let stored = Box::new((today.problem, crate::Transform { version: 1, ..today.transform }));
+        let again = plan_in(&folder, path, |spec| {
+            (spec.target, spec.stored) = (target.clone(), Some(stored.clone()))
+        });
+        assert_eq!(again.rows().iter().sum::<usize>(), then);
+    }
+}

@@ -44,6 +44,9 @@ pub struct Source {
     /// Reads as transform version 1 did: no escapes, no footer rows, and durations in their stored unit.
     #[serde(skip)]
     pub legacy: bool,
+    /// Also takes the files of a folder that version 1 took, which rebuilds a stored study's partitions.
+    #[serde(skip)]
+    pub legacy_files: bool,
 }
 
 /// What a file probably holds. It helps to find the header, the sheet and the encoding.
@@ -106,7 +109,7 @@ impl Source {
             None => path.is_dir() && !locate::has_tables(&path)?,
         };
         let album = match may_be_album && path.is_dir() {
-            true => Album::in_folder(&path, self.size)?,
+            true => Album::in_folder(&path, self.size, self.legacy_files)?,
             false => None,
         };
         let Some(album) = album else { return self.find_tables(&path, hints) };
@@ -117,6 +120,10 @@ impl Source {
 
     fn find_tables(&self, path: &Path, hints: &Hints<'_>) -> Result<Files, DataError> {
         let mut files = locate::files(path)?;
+        if self.legacy_files {
+            return self.read_as(files, hints);
+        }
+        locate::refuse_versioned_tables(path, &files)?;
         // Spark writes an empty file for an empty partition.
         let mut unread =
             if path.is_dir() { locate::unread(path, &files) } else { Examples::default() };

@@ -205,7 +205,7 @@ fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {
             .and_then(|field| field.text("the name of a sheet", report))
             .map(str::to_owned),
         quoting: section.get("quoting").and_then(|field| field.flag(report)),
-        legacy: false,
+        ..Source::default()
     }
 }
 
