@@ -8,11 +8,11 @@ use crate::error::DataError;
 use crate::examples::Examples;
 use crate::header::{filled, has_values};
 use crate::mistake::counted;
+use crate::record::Record;
 use crate::records::Records;
 use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts};
 use crate::suspect_rows::summary_label;
 use crate::{formula, heads};
-use csv::StringRecord;
 use std::collections::BTreeMap;
 
 /// More summaries and notes in a row than this are data.
@@ -23,13 +23,13 @@ pub(crate) struct CsvRows {
     dialect: Dialect,
     records: Records,
     heads: Vec<ColumnHead>,
-    header: Option<StringRecord>,
+    header: Option<Record>,
     /// The next record, unless the file has ended.
-    record: Option<StringRecord>,
+    record: Option<Record>,
     /// The line on which the record before it ended.
     previous_line: u64,
     /// Records that are a footer if no row follows them, with their lines.
-    footer: Vec<(StringRecord, u64)>,
+    footer: Vec<(Record, u64)>,
     /// How often each summary label came up; one that recurs is a category.
     labels: BTreeMap<&'static str, u64>,
     /// By what they are, in singular and plural.
@@ -50,7 +50,7 @@ impl CsvRows {
     /// # Errors
     /// An empty file, or names that do not tell the columns apart.
     pub(crate) fn open(file: &DataFile, dialect: Dialect) -> Result<Self, DataError> {
-        let (mut records, mut record) = (Records::open(file, dialect.syntax)?, StringRecord::new());
+        let (mut records, mut record) = (Records::open(file, dialect.syntax)?, Record::default());
         for _ in 0..=dialect.title_rows {
             if !records.read(&mut record)? {
                 return Err(DataError::NoRows {
@@ -92,22 +92,22 @@ impl CsvRows {
     }
 
     /// Whether a record has a cell for each column; blank cells at its end do no harm.
-    fn is_whole(&self, record: &StringRecord) -> bool {
+    fn is_whole(&self, record: &Record) -> bool {
         let width = self.heads.len();
         record.len() == width || record.len() > width && record.iter().skip(width).all(is_blank)
     }
 
     /// What a record is, if it is not a row.
-    fn noise(&self, record: &StringRecord) -> Option<[&'static str; 2]> {
+    fn noise(&self, record: &Record) -> Option<[&'static str; 2]> {
         if record.iter().all(is_blank) {
             return (!self.dialect.keeps_all_rows || !self.is_whole(record))
                 .then_some(["empty row", "empty rows"]);
         }
-        if record[0].starts_with("# ") && !self.is_whole(record) || record.as_slice() == "\x1a" {
+        if record[0].starts_with("# ") && !self.is_whole(record) || record.text() == "\x1a" {
             return Some(["comment", "comments"]);
         }
-        let repeats = |header: &StringRecord| {
-            header.as_slice() == record.as_slice().trim_start_matches('\u{feff}')
+        let repeats = |header: &Record| {
+            header.text() == record.text().trim_start_matches('\u{feff}')
                 && header.len() > 1
                 && !has_values(header)
         };
@@ -115,7 +115,7 @@ impl CsvRows {
             .then_some(["repeated header", "repeated headers"])
     }
 
-    fn may_be_footer(&mut self, record: &StringRecord) -> bool {
+    fn may_be_footer(&mut self, record: &Record) -> bool {
         if self.is_whole(record)
             && (self.dialect.keeps_all_rows || self.dialect.syntax.legacy || self.heads.len() == 1)
         {
@@ -125,18 +125,20 @@ impl CsvRows {
             *self.labels.entry(label).or_default() += 1;
             return true;
         }
-        let is_sparse = !self.is_whole(record) || record.iter().skip(1).all(is_blank);
-        let is_short = !self.is_whole(record) || 2 * filled(record) <= self.heads.len();
-        is_sparse && record[0].trim().contains([' ', ':']) && !has_values(record)
-            || is_short && !self.dialect.syntax.legacy && starts_note(record[0].trim())
+        let (first, is_whole) = (record[0].trim(), self.is_whole(record));
+        let is_sparse = !is_whole || record.iter().skip(1).all(is_blank);
+        is_sparse && first.contains([' ', ':']) && !has_values(record)
+            || !self.dialect.syntax.legacy
+                && starts_note(first)
+                && (!is_whole || 2 * filled(record) <= self.heads.len())
     }
 
-    fn take(&mut self, record: &StringRecord, batch: &mut Batch) {
-        let line = self.records.line_of(record);
+    fn take(&mut self, record: &Record, batch: &mut Batch) {
+        let line = self.records.first_line;
         let after = std::mem::replace(&mut self.previous_line, self.records.last_line()) + 1;
         if self.dialect.keeps_all_rows && self.heads.len() == 1 {
             // With one column, a missing value is a blank line.
-            (after..line).for_each(|blank| self.push(&StringRecord::from(vec![""]), blank, batch));
+            (after..line).for_each(|blank| self.push(&Record::blank(), blank, batch));
         }
         if let Some(what) = self.noise(record) {
             self.skipped.entry(what).or_default().add(|| format!("{}:{line}", self.file.name));
@@ -150,17 +152,17 @@ impl CsvRows {
         }
     }
 
-    fn push(&self, record: &StringRecord, line: u64, batch: &mut Batch) {
+    fn push(&self, record: &Record, line: u64, batch: &mut Batch) {
         if !self.is_whole(record) {
             batch.has_short_rows |= record.len() < self.heads.len();
             batch.ragged.add(|| format!("line {line} has {}", record.len()));
         } else if batch.ragged.count == 0 {
             batch.lines.push(line);
-            batch.bytes += record.as_slice().len();
+            batch.bytes += record.text().len();
             batch
                 .columns
                 .iter_mut()
-                .zip(record)
+                .zip(record.iter())
                 .for_each(|(column, cell)| column.push(text_of(cell, self.dialect)));
         }
     }
@@ -189,14 +191,18 @@ fn is_blank(cell: &str) -> bool {
 
 /// `Source: …`, `Notes`, `© …`, `* …` or a rule such as `-----`.
 fn starts_note(cell: &str) -> bool {
-    let word = cell.split([' ', ':']).next().unwrap_or_default().to_lowercase();
-    cell.starts_with(['©', '*'])
-        || ["note", "notes", "footnotes", "source", "sources", "quelle", "fuente"].contains(&&*word)
-        || cell.len() > 2 && !cell.contains(char::is_alphanumeric)
+    const WORDS: [&str; 7] =
+        ["note", "notes", "footnotes", "source", "sources", "quelle", "fuente"];
+    let word = || cell.split([' ', ':']).next().unwrap_or_default();
+    match cell.chars().next() {
+        Some('©' | '*') => true,
+        Some('A'..='z') if WORDS.iter().any(|it| it.eq_ignore_ascii_case(word())) => true,
+        _ => cell.len() > 2 && !cell.contains(char::is_alphanumeric),
+    }
 }
 
 /// The first filled cell, if it is a label such as `Total`.
-fn label_of(record: &StringRecord) -> Option<&'static str> {
+fn label_of(record: &Record) -> Option<&'static str> {
     summary_label(record.iter().find(|cell| !is_blank(cell))?)
 }
 

@@ -3,9 +3,9 @@
 use crate::data_file::DataFile;
 use crate::error::DataError;
 use crate::header::{self, is_value, usual_width};
+use crate::record::Record;
 use crate::records::Records;
 use crate::source::Source;
-use csv::StringRecord;
 use std::collections::HashSet;
 
 pub(crate) const SAMPLE_RECORDS: usize = 100;
@@ -90,7 +90,7 @@ impl Dialect {
 /// The first records in one syntax.
 struct Candidate {
     syntax: Syntax,
-    sample: Vec<StringRecord>,
+    sample: Vec<Record>,
     /// The record that has an expected name.
     named: Option<usize>,
     fitness: Fitness,
@@ -117,14 +117,14 @@ impl Candidate {
         let sample = sample(file, syntax)?;
         let named = names.and_then(|names| header::by_name(&sample, names));
         let table = &sample[named.unwrap_or(0)..];
-        let (width, cells) =
-            (usual_width(table), table.iter().map(StringRecord::len).sum::<usize>());
+        let (width, cells) = (usual_width(table), table.iter().map(Record::len).sum::<usize>());
         let fitness = Fitness {
             has_name: named.is_some(),
             has_columns: width > 1 && named.is_none_or(|at| sample[at].len() > 1),
             regular: 1000 * table.iter().filter(|it| it.len() == width).count()
                 / table.len().max(1),
-            values: 1000 * table.iter().flatten().filter(|cell| is_value(cell)).count()
+            values: 1000
+                * table.iter().flat_map(Record::iter).filter(|cell| is_value(cell)).count()
                 / cells.max(1),
             width,
         };
@@ -169,15 +169,15 @@ fn usable(delimiter: char) -> Result<u8, DataError> {
 }
 
 /// The first records, up to an unclosed quote: another delimiter may close it.
-fn sample(file: &DataFile, syntax: Syntax) -> Result<Vec<StringRecord>, DataError> {
+fn sample(file: &DataFile, syntax: Syntax) -> Result<Vec<Record>, DataError> {
     let mut records = Records::open(file, syntax)?;
-    let (mut sample, mut bytes, mut record) = (Vec::new(), 0, StringRecord::new());
+    let (mut sample, mut bytes, mut record) = (Vec::new(), 0, Record::default());
     while sample.len() < SAMPLE_RECORDS && (bytes < SAMPLE_BYTES || sample.len() < 2) {
         match records.read(&mut record) {
             Ok(false) | Err(DataError::OpenQuote { .. }) => break,
             other => other?,
         };
-        bytes += record.as_slice().len() + record.len();
+        bytes += record.text().len() + record.len();
         sample.push(record.clone());
     }
     Ok(sample)

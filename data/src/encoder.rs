@@ -97,18 +97,19 @@ impl<'a> Encoder<'a> {
         for found in &self.columns {
             let cells = &chunk.columns[found.at];
             let (becomes, parser) = (&found.column.becomes, &found.parser);
+            let mut reader = parser.reader();
             match becomes {
                 Becomes::Number { .. } | Becomes::Date { .. } => {
                     for row in 0..rows {
                         let inputs = &mut encoded.numbers[row * self.width.numbers + number..];
-                        write_number(becomes, found.value(parser.cell(cells, row)), inputs);
+                        write_number(becomes, found.value(reader.cell(cells, row)), inputs);
                     }
                     number += numbers_of(becomes);
                 }
                 Becomes::Category { .. } => {
                     for row in 0..rows {
                         encoded.categories[row * self.width.categories + category] =
-                            found.vocabulary.id(parser.cell(cells, row), parser);
+                            found.vocabulary.id(reader.cell(cells, row), parser);
                     }
                     category += 1;
                 }

@@ -72,7 +72,7 @@ pub(crate) fn fit(
         }
         for (column, parser) in columns.iter_mut().zip(&look.parsers) {
             check_numeric_dates(chunk, column, parser)?;
-            rows.iter().for_each(|(row, answer)| column.add(chunk, *row, *answer, parser));
+            column.add(&chunk.columns[column.at], &rows, parser);
         }
         Ok(())
     })?;
@@ -190,34 +190,35 @@ impl Fitting {
         Self { at, name, learning, missing: false, giveaway }
     }
 
-    fn add(&mut self, chunk: &Chunk, row: usize, answer: Answer, parser: &Parser) {
-        let cells = &chunk.columns[self.at];
-        match &mut self.learning {
-            Learning::Number(_) | Learning::Date(..) => {
-                let Some(number) = parser.value(parser.cell(cells, row)) else {
-                    self.missing = true;
-                    return;
+    fn add(&mut self, cells: &Cells, rows: &[(usize, Answer)], parser: &Parser) {
+        let Self { learning, missing, giveaway, .. } = self;
+        let mut reader = parser.reader();
+        let mut add_numbers = |fit: &mut ScaleFit, mut cycles: Option<&mut Cycles>| {
+            for (row, answer) in rows {
+                let Some(number) = parser.value(reader.cell(cells, *row)) else {
+                    *missing = true;
+                    continue;
                 };
-                match &mut self.learning {
-                    Learning::Date(fit, cycles) => {
-                        fit.add(number);
-                        cycles.add(number);
-                    }
-                    Learning::Number(fit) => fit.add(number),
-                    _ => {}
+                fit.add(number);
+                cycles.iter_mut().for_each(|cycles| cycles.add(number));
+                suspect(giveaway, |giveaway| giveaway.add_number(number, *answer));
+            }
+        };
+        match (learning, cells) {
+            (Learning::Number(fit), _) => add_numbers(fit, None),
+            (Learning::Date(fit, cycles), _) => add_numbers(fit, Some(cycles)),
+            (Learning::Category(words), _) => {
+                for (row, answer) in rows {
+                    let Some(word) = parser.category(reader.cell(cells, *row)) else {
+                        *missing = true;
+                        continue;
+                    };
+                    words.add(&word);
+                    suspect(giveaway, |giveaway| giveaway.add_word(&word, *answer));
                 }
-                suspect(&mut self.giveaway, |giveaway| giveaway.add_number(number, answer));
             }
-            Learning::Category(words) => {
-                let Some(word) = parser.category(parser.cell(cells, row)) else {
-                    self.missing = true;
-                    return;
-                };
-                words.add(&word);
-                suspect(&mut self.giveaway, |giveaway| giveaway.add_word(&word, answer));
-            }
-            Learning::Image { size, images, bytes, sum, squares } => {
-                if let (Cells::Pixels(pixels), true) = (cells, *images < IMAGES_MAX) {
+            (Learning::Image { size, images, bytes, sum, squares }, Cells::Pixels(pixels)) => {
+                for (row, _) in rows.iter().take(IMAGES_MAX - *images) {
                     *images += 1;
                     let image = &pixels[row * size.bytes()..][..size.bytes()];
                     *bytes += image.len() as u64;
@@ -225,7 +226,7 @@ impl Fitting {
                     *squares += image.iter().map(|byte| u64::from(*byte).pow(2)).sum::<u64>();
                 }
             }
-            Learning::Nothing(_) => {}
+            _ => {}
         }
     }
 

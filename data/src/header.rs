@@ -1,26 +1,26 @@
 //! Finds the header among the first records of a text table, below any title rows.
 
 use crate::cell::{folded, number};
-use csv::StringRecord;
+use crate::record::Record;
 use std::collections::{BTreeMap, HashSet};
 
 /// The most common number of cells; of equals, that of the earliest record with several.
-pub(crate) fn usual_width(sample: &[StringRecord]) -> usize {
+pub(crate) fn usual_width(sample: &[Record]) -> usize {
     let mut counts = BTreeMap::new();
     sample.iter().for_each(|record| *counts.entry(record.len()).or_insert(0) += 1);
     sample
         .iter()
         .rev()
-        .map(StringRecord::len)
+        .map(Record::len)
         .max_by_key(|width| (counts[width], *width > 1))
         .unwrap_or(0)
 }
 
-pub(crate) fn filled(record: &StringRecord) -> usize {
+pub(crate) fn filled(record: &Record) -> usize {
     record.iter().filter(|cell| !cell.trim().is_empty()).count()
 }
 
-pub(crate) fn has_values(record: &StringRecord) -> bool {
+pub(crate) fn has_values(record: &Record) -> bool {
     record.iter().any(is_value)
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn is_value(cell: &str) -> bool {
 }
 
 /// The record that has one of the folded `names`, if what stands above it is not data.
-pub(crate) fn by_name(sample: &[StringRecord], names: &HashSet<String>) -> Option<usize> {
+pub(crate) fn by_name(sample: &[Record], names: &HashSet<String>) -> Option<usize> {
     let has_name = |at: &usize| sample[*at].iter().any(|cell| names.contains(&folded(cell.trim())));
     let first = (0..sample.len()).find(has_name)?;
     // A title or a preamble may mention the name too.
@@ -42,7 +42,7 @@ pub(crate) fn by_name(sample: &[StringRecord], names: &HashSet<String>) -> Optio
     };
     let at = (first + 1..sample.len()).filter(is_fuller).find(has_name).unwrap_or(first);
     let (header, values_follow) = (&sample[at], sample[at + 1..].iter().any(has_values));
-    let is_title = |it: &StringRecord| {
+    let is_title = |it: &Record| {
         filled(it) < filled(header)
             || it[0].starts_with('#')
             || values_follow && !(has_values(it) && has_values(header))
@@ -51,10 +51,10 @@ pub(crate) fn by_name(sample: &[StringRecord], names: &HashSet<String>) -> Optio
 }
 
 /// How many records precede the table: comments, and those that are at most half filled.
-pub(crate) fn title_rows(sample: &[StringRecord]) -> usize {
+pub(crate) fn title_rows(sample: &[Record]) -> usize {
     let width = usual_width(sample);
     let most = sample.iter().filter(|it| it.len() == width).map(filled).max().unwrap_or(0);
-    let is_title = |it: &&StringRecord| {
+    let is_title = |it: &&Record| {
         2 * filled(it) <= most && !is_value(&it[0]) || it[0].starts_with('#') && it.len() != width
     };
     let (titles, table) = sample.split_at(sample.iter().take_while(is_title).count());
@@ -67,9 +67,9 @@ pub(crate) fn title_rows(sample: &[StringRecord]) -> usize {
 }
 
 /// Whether each row starts with a name that the header has no cell for, as R writes tables.
-pub(crate) fn has_row_names(table: &[StringRecord], are_quoted: impl FnOnce() -> bool) -> bool {
+pub(crate) fn has_row_names(table: &[Record], are_quoted: impl FnOnce() -> bool) -> bool {
     let [header, rows @ ..] = table else { return false };
-    let is_longer = |row: &StringRecord| row.len() == header.len() + 1;
+    let is_longer = |row: &Record| row.len() == header.len() + 1;
     if !rows.iter().all(is_longer) || rows.iter().all(|row| row[header.len()].trim().is_empty()) {
         return false;
     }
@@ -83,15 +83,15 @@ pub(crate) fn has_row_names(table: &[StringRecord], are_quoted: impl FnOnce() ->
 }
 
 /// How many empty cells the header ends with that no row has.
-pub(crate) fn excess(table: &[StringRecord]) -> usize {
+pub(crate) fn excess(table: &[Record]) -> usize {
     let [header, rows @ ..] = table else { return 0 };
-    let width = rows.iter().map(StringRecord::len).max().unwrap_or(header.len());
+    let width = rows.iter().map(Record::len).max().unwrap_or(header.len());
     let are_empty = header.iter().skip(width).all(|cell| cell.trim().is_empty());
     if are_empty { header.len().saturating_sub(width) } else { 0 }
 }
 
 /// Whether the first record names the columns.
-pub(crate) fn has_header(sample: &[StringRecord]) -> bool {
+pub(crate) fn has_header(sample: &[Record]) -> bool {
     let Some((first, below)) = sample.split_first() else { return true };
     let counts = counts_up(first);
     let (mut names, mut cells) = (0, 0);
@@ -113,7 +113,7 @@ pub(crate) fn has_header(sample: &[StringRecord]) -> bool {
 
 /// Whether the numbers of a record go up by one, as the years of a table or the columns that
 /// nobody named do.
-fn counts_up(record: &StringRecord) -> bool {
+fn counts_up(record: &Record) -> bool {
     let numbers: Vec<i64> = record.iter().filter_map(|cell| cell.trim().parse().ok()).collect();
     numbers.len() > 2 && numbers.windows(2).all(|pair| pair[0].checked_add(1) == Some(pair[1]))
 }

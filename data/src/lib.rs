@@ -74,6 +74,7 @@ mod picture;
 pub mod plan;
 pub mod problem;
 mod quotes;
+mod record;
 mod records;
 mod remarks;
 mod resize;

@@ -24,8 +24,8 @@ pub(crate) enum LineError {
 pub(crate) struct Lines<R> {
     inner: R,
     line: Vec<u8>,
-    served: usize,
-    number: u64,
+    /// Of the current line, from 1.
+    pub(crate) number: u64,
     pub(crate) quotes: Quotes,
     /// `\r` in files of old Macs.
     terminator: u8,
@@ -38,7 +38,6 @@ impl<R: BufRead> Lines<R> {
         Self {
             inner,
             line: Vec::new(),
-            served: 0,
             number: 0,
             quotes: Quotes::new(syntax),
             terminator: b'\n',
@@ -57,13 +56,16 @@ impl<R: BufRead> Lines<R> {
         Ok(())
     }
 
+    pub(crate) fn line(&self) -> &[u8] {
+        &self.line
+    }
+
     /// Fetches the next line; `false` at the end.
-    fn advance(&mut self) -> io::Result<bool> {
+    pub(crate) fn advance(&mut self) -> io::Result<bool> {
         if self.number == 0 {
             self.start()?;
         }
         self.line.clear();
-        self.served = 0;
         self.number += 1;
         let limit = LINE_BYTES_MAX as u64 + 1;
         let length = self.inner.by_ref().take(limit).read_until(self.terminator, &mut self.line)?;
@@ -89,26 +91,15 @@ impl<R: BufRead> Lines<R> {
     }
 }
 
-impl<R: BufRead> Read for Lines<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.served == self.line.len() && !self.advance()? {
-            return Ok(0);
-        }
-        let rest = &self.line[self.served..];
-        let length = rest.len().min(buffer.len());
-        buffer[..length].copy_from_slice(&rest[..length]);
-        self.served += length;
-        Ok(length)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn read(bytes: &[u8]) -> io::Result<String> {
-        let mut text = String::new();
-        Lines::new(bytes, Syntax::CSV).read_to_string(&mut text)?;
+        let (mut lines, mut text) = (Lines::new(bytes, Syntax::CSV), String::new());
+        while lines.advance()? {
+            text += str::from_utf8(lines.line()).unwrap();
+        }
         Ok(text)
     }
 
@@ -122,7 +113,7 @@ mod tests {
     #[test]
     fn a_line_without_end_is_refused_rather_than_held_in_memory() {
         let endless = io::BufReader::new(io::repeat(b'1'));
-        let error = io::copy(&mut Lines::new(endless, Syntax::CSV), &mut io::sink()).unwrap_err();
+        let error = Lines::new(endless, Syntax::CSV).advance().unwrap_err();
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<LineError>());
         assert_eq!(inner, Some(&LineError::TooLong(1)));
     }

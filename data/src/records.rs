@@ -6,7 +6,8 @@ use crate::dialect::Syntax;
 use crate::error::DataError;
 use crate::input::{Input, Packing, read_error};
 use crate::lines::{LINE_BYTES_MAX, LineError, Lines};
-use csv::StringRecord;
+use crate::record::Record;
+use csv_core::ReadRecordResult;
 use std::io::{self, BufRead};
 use std::sync::Arc;
 
@@ -14,36 +15,46 @@ use std::sync::Arc;
 pub(crate) struct Records {
     path: Arc<str>,
     packing: Packing,
-    reader: csv::Reader<Lines<Box<dyn BufRead>>>,
+    syntax: Syntax,
+    lines: Lines<Box<dyn BufRead>>,
+    /// Bytes of the current line that belong to no record yet.
+    unread: usize,
+    /// For records with quotes: the parser, the bytes of their cells, and where each ends.
+    parser: csv_core::Reader,
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+    /// The line on which the last record started, from 1.
+    pub(crate) first_line: u64,
     has_begun: bool,
     /// Lines of the form `# text` above the first record.
     pub(crate) comments: u64,
-    splits_at_blanks: bool,
 }
 
 impl Records {
     pub(crate) fn open(file: &DataFile, syntax: Syntax) -> Result<Self, DataError> {
         let Input { packing, bytes } = Input::open(file)?;
-        let reader = csv::ReaderBuilder::new()
-            .has_headers(false)
-            .flexible(true)
-            .delimiter(syntax.delimiter)
-            .quoting(syntax.quoting)
-            .from_reader(Lines::new(bytes, syntax));
         Ok(Self {
             path: file.name.clone(),
             packing,
-            reader,
+            syntax,
+            lines: Lines::new(bytes, syntax),
+            unread: 0,
+            parser: csv_core::ReaderBuilder::new()
+                .delimiter(syntax.delimiter)
+                .quoting(syntax.quoting)
+                .build(),
+            bytes: vec![0; 1024],
+            ends: vec![0; 64],
+            first_line: 1,
             has_begun: false,
             comments: 0,
-            splits_at_blanks: syntax.delimiter == b' ',
         })
     }
 
     /// Reads the next record; `false` at the end. Skips blank lines and, at the start, comments and
     /// Excel's `sep=;`.
-    pub(crate) fn read(&mut self, record: &mut StringRecord) -> Result<bool, DataError> {
-        while self.reader.read_record(record).map_err(|error| self.explain(error))? {
+    pub(crate) fn read(&mut self, record: &mut Record) -> Result<bool, DataError> {
+        while self.next(record).map_err(|error| self.explain(error))? {
             if self.has_begun {
                 return Ok(true);
             }
@@ -53,8 +64,8 @@ impl Records {
                 || record.iter().skip(1).any(|it| !it.is_empty())
             {
                 // NumPy writes its header as `# a b c`.
-                if self.splits_at_blanks && &record[0] == "#" {
-                    *record = record.iter().skip(1).collect();
+                if self.syntax.delimiter == b' ' && &record[0] == "#" {
+                    record.fill(record.clone().iter().skip(1), b' ');
                 }
                 self.has_begun = true;
                 return Ok(true);
@@ -63,27 +74,62 @@ impl Records {
         Ok(false)
     }
 
-    /// The line on which the last record ended, from 1.
-    pub(crate) fn last_line(&self) -> u64 {
-        self.reader.position().line().saturating_sub(1).max(1)
+    fn next(&mut self, record: &mut Record) -> io::Result<bool> {
+        while self.unread <= 1 {
+            if !self.lines.advance()? {
+                return Ok(false);
+            }
+            self.unread = self.lines.line().len();
+        }
+        self.first_line = self.lines.number;
+        let line = self.lines.line();
+        if self.unread < line.len() || memchr::memchr2(b'"', b'\r', line).is_some() {
+            return self.parse(record);
+        }
+        self.unread = 0;
+        record.split(text(&line[..line.len() - 1])?, self.syntax.delimiter);
+        Ok(true)
     }
 
-    /// The line on which it started. The reader's own start of a record lies before any blank lines.
-    pub(crate) fn line_of(&self, record: &StringRecord) -> u64 {
-        let breaks = memchr::memchr_iter(b'\n', record.as_slice().as_bytes()).count();
-        self.last_line().saturating_sub(breaks as u64).max(1)
+    /// A record with quotes, which may span lines, or one that a lone carriage return ends.
+    fn parse(&mut self, record: &mut Record) -> io::Result<bool> {
+        let (mut length, mut cells) = (0, 0);
+        loop {
+            if self.unread == 0 {
+                if !self.lines.advance()? {
+                    return Ok(false);
+                }
+                self.unread = self.lines.line().len();
+            }
+            let input = &self.lines.line()[self.lines.line().len() - self.unread..];
+            let (result, read, written, ended) =
+                self.parser.read_record(input, &mut self.bytes[length..], &mut self.ends[cells..]);
+            (self.unread, length, cells) = (self.unread - read, length + written, cells + ended);
+            match result {
+                ReadRecordResult::InputEmpty => {}
+                ReadRecordResult::OutputFull => self.bytes.resize(2 * self.bytes.len(), 0),
+                ReadRecordResult::OutputEndsFull => self.ends.resize(2 * self.ends.len(), 0),
+                ReadRecordResult::Record | ReadRecordResult::End => break,
+            }
+        }
+        let (all, mut start) = (text(&self.bytes[..length])?, 0);
+        let cell =
+            |end: &usize| all.get(std::mem::replace(&mut start, *end)..*end).unwrap_or_default();
+        record.fill(self.ends[..cells].iter().map(cell), self.syntax.delimiter);
+        Ok(true)
+    }
+
+    /// The line on which the last record ended.
+    pub(crate) fn last_line(&self) -> u64 {
+        self.lines.number
     }
 
     pub(crate) fn has_stray_quotes(&self) -> bool {
-        self.reader.get_ref().quotes.may_be_stray
+        self.lines.quotes.may_be_stray
     }
 
-    fn explain(&self, error: csv::Error) -> DataError {
+    fn explain(&self, source: io::Error) -> DataError {
         let path = self.path.to_string();
-        let source = match error.into_kind() {
-            csv::ErrorKind::Io(source) => source,
-            other => io::Error::other(format!("{other:?}")),
-        };
         match source.get_ref().and_then(|inner| inner.downcast_ref::<LineError>()) {
             Some(LineError::OpenQuote(line)) => DataError::OpenQuote { path, line: *line },
             Some(LineError::TooLong(line)) => {
@@ -92,4 +138,9 @@ impl Records {
             None => read_error(&path, self.packing, source),
         }
     }
+}
+
+/// The file was checked when it was found, but may have changed.
+fn text(bytes: &[u8]) -> io::Result<&str> {
+    str::from_utf8(bytes).map_err(io::Error::other)
 }

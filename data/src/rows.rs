@@ -147,10 +147,11 @@ impl Texts {
     /// Appends a text without the white space around it.
     #[inline]
     pub(crate) fn push(&mut self, text: &str) {
-        let is_trimmed = [text.bytes().next(), text.bytes().next_back()]
-            .iter()
-            .flatten()
-            .all(u8::is_ascii_graphic);
+        let bytes = text.as_bytes();
+        let is_trimmed = bytes
+            .first()
+            .zip(bytes.last())
+            .is_none_or(|(a, b)| a.is_ascii_graphic() && b.is_ascii_graphic());
         self.all.push_str(if is_trimmed { text } else { text.trim() });
         self.ends.push(self.all.len());
     }
@@ -167,9 +168,8 @@ impl Texts {
         &self.all[start..self.ends[row]]
     }
 
-    /// Whether any text has this character.
-    pub(crate) fn contains(&self, letter: char) -> bool {
-        self.all.contains(letter)
+    pub(crate) fn has_line_breaks(&self) -> bool {
+        memchr::memchr(b'\n', self.all.as_bytes()).is_some()
     }
 
     /// All texts in order.

@@ -199,6 +199,7 @@ impl ScaleFit {
         }
     }
 
+    #[inline]
     pub(crate) fn add(&mut self, number: f64) {
         self.low = self.low.min(number);
         self.high = self.high.max(number);

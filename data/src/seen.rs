@@ -1,6 +1,6 @@
 //! What the cells of one column look like, over all rows. Counts; decides nothing.
 
-use crate::cell::number::{Mark, are_digits, zero_padded};
+use crate::cell::number::{Mark, Number, are_digits, zero_padded};
 use crate::cell::{Cell, DOTTED_MONTH, Detail, EXACT, Parser, shortened};
 use crate::date_evidence::DateEvidence;
 use crate::error::DataError;
@@ -110,18 +110,22 @@ pub(crate) struct Styles {
 }
 
 impl Styles {
-    #[inline]
     fn add(&mut self, text: &str, mark: Mark) {
+        self.add_plain(text, mark);
+        // Digits, signs and marks are neighbours in ASCII.
+        self.others |= matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..])
+            || !text.bytes().all(|it| (b'+'..=b'9').contains(&it));
+    }
+
+    /// Of digits with a sign and a mark at most.
+    #[inline(always)]
+    fn add_plain(&mut self, text: &str, mark: Mark) {
         match text.as_bytes() {
             _ if self.others => {}
+            _ if mark == Mark::None => self.integers = true,
             [.., b'.' | b',', b'0'] => self.point_zero = true,
-            [.., b'0'] if mark != Mark::None => self.others = true,
-            [b'0', b'0'..=b'9', ..] => self.others = true,
-            bytes => {
-                // Digits, signs and marks are neighbours in ASCII.
-                self.others = !bytes.iter().fold(true, |all, it| all & (b'+'..=b'9').contains(it));
-                self.integers |= mark == Mark::None;
-            }
+            [.., last] => self.others = *last == b'0',
+            [] => {}
         }
     }
 
@@ -195,10 +199,18 @@ impl Seen {
     pub(crate) fn add(&mut self, cells: &Cells, places: &Places, parser: &Parser) {
         match cells {
             Cells::Texts(texts) => {
+                let mut reader = parser.reader();
                 for (row, text) in texts.iter().enumerate() {
-                    let (cell, detail) = parser.parse(text);
-                    self.add_detail(cell, detail, text, || places.name(row));
-                    self.add_cell(cell, text, || places.name(row));
+                    let place = || places.name(row);
+                    if let Some(Number { value, mark, .. }) = reader.plain(text) {
+                        self.add_mark(mark, text, &place);
+                        self.styles.add_plain(text, mark);
+                        self.add_number_cell(value, text, &place);
+                    } else {
+                        let (cell, detail) = reader.parse(text);
+                        self.add_detail(cell, detail, text, place);
+                        self.add_cell(cell, text, place);
+                    }
                 }
             }
             Cells::Numbers(numbers) => {
@@ -222,10 +234,7 @@ impl Seen {
     ) {
         match detail {
             Detail::Number { mark, unit } => {
-                if self.first_ambiguous.is_none() && matches!(mark, Mark::Ambiguous(_)) {
-                    self.first_ambiguous = Some(Example { place: place(), cell: text.to_owned() });
-                }
-                self.marks.add(mark);
+                self.add_mark(mark, text, &place);
                 self.styles.add(text, mark);
                 if !unit.is_empty()
                     && self.units.len() < EXAMPLES
@@ -256,14 +265,7 @@ impl Seen {
                 self.missing += 1;
                 self.counts_rows = false;
             }
-            Cell::Number(number) => {
-                self.add_number(number);
-                self.first_numbers.add(text, 1, &place);
-                self.numbers += 1;
-                if number.abs() >= EXACT {
-                    self.compare(text);
-                }
-            }
+            Cell::Number(number) => self.add_number_cell(number, text, &place),
             Cell::Date(moment) => {
                 self.first_dates.add(text, EXAMPLES, &place);
                 self.times = [self.times[0].min(moment), self.times[1].max(moment)];
@@ -290,11 +292,32 @@ impl Seen {
         }
     }
 
+    #[inline(always)]
+    fn add_mark(&mut self, mark: Mark, text: &str, place: &impl Fn() -> String) {
+        if self.first_ambiguous.is_none() && matches!(mark, Mark::Ambiguous(_)) {
+            self.first_ambiguous = Some(Example { place: place(), cell: text.to_owned() });
+        }
+        self.marks.add(mark);
+    }
+
+    #[inline(always)]
+    fn add_number_cell(&mut self, number: f64, text: &str, place: &impl Fn() -> String) {
+        self.add_number(number);
+        if !self.first_numbers.has_more {
+            self.first_numbers.add(text, 1, place);
+        }
+        self.numbers += 1;
+        if number.abs() >= EXACT {
+            self.compare(text);
+        }
+    }
+
     fn compare(&mut self, text: &str) {
         let first = self.first_text.get_or_insert_with(|| text.to_owned());
         self.texts_vary = self.texts_vary || first != text;
     }
 
+    #[inline(always)]
     fn add_number(&mut self, number: f64) {
         if self.filled() == 0 {
             self.first = number;
@@ -304,7 +327,7 @@ impl Seen {
         }
         self.last = number;
         self.sum += number;
-        self.is_whole = self.is_whole && number.fract() == 0.0;
+        self.is_whole = self.is_whole && (number.abs() >= EXACT || number as i64 as f64 == number);
         self.low = self.low.min(number);
         self.high = self.high.max(number);
     }

@@ -47,7 +47,8 @@ impl SuspectRows {
             chunk.columns.iter().enumerate().take_while(|_| files.header().is_some())
         {
             let Cells::Texts(texts) = cells else { continue };
-            if let Some(delimiter) = files.delimiter().filter(|_| width > 1 && texts.contains('\n'))
+            if let Some(delimiter) =
+                files.delimiter().filter(|_| width > 1 && texts.has_line_breaks())
             {
                 for (row, text) in texts.iter().enumerate() {
                     if let Some(rows) = swallowed_rows(text, delimiter, column, width) {
@@ -57,7 +58,7 @@ impl SuspectRows {
                 }
             }
             for (row, text) in texts.iter().enumerate().take_while(|_| column < 2) {
-                if text.ends_with(" Total")
+                if matches!(text.as_bytes(), [.., b' ', b'T', b'o', b't', b'a', b'l'])
                     || summary_label(text).is_some_and(|it| TOTALS.contains(&it))
                 {
                     self.totals.add(|| format!("{} ({text:?})", chunk.places.name(row)));

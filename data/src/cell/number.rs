@@ -28,27 +28,56 @@ pub(crate) struct Number<'a> {
 }
 
 /// `None` for text, for infinity, and for codes such as `00501`.
-#[inline]
 pub(crate) fn parse(text: &str, decimal: char) -> Option<Number<'_>> {
-    let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
-    let whole = digits.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let mark = match (&digits[..whole], &digits[whole..]) {
-        ([] | [b'0', _, ..], _) => return formatted(text, decimal),
-        (_, []) => Mark::None,
-        ([b'1'..=b'9', ..], [b'.', b'0'..=b'9', b'0'..=b'9', _]) if whole <= 3 => match decimal {
-            '.' => Mark::Ambiguous('.'),
-            _ => return formatted(text, decimal),
-        },
-        (_, [b'.', ..]) => Mark::Certain('.'),
-        _ => return formatted(text, decimal),
-    };
-    match text.parse::<f64>() {
-        Ok(value) => value.is_finite().then_some(Number { value, mark, unit: "" }),
-        Err(_) => formatted(text, decimal),
+    plain(text, decimal).or_else(|| formatted(text, decimal))
+}
+
+/// The common case, `-12.5`, in one pass. Up to 15 digits and their power of ten are exact in an
+/// `f64`, so the quotient is correctly rounded (Clinger, "How to Read Floating Point Numbers
+/// Accurately", 1990).
+#[inline(always)]
+pub(super) fn plain(text: &str, decimal: char) -> Option<Number<'_>> {
+    const POWERS: [f64; 15] =
+        [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14];
+    let bytes = text.as_bytes();
+    let is_negative = *bytes.first()? == b'-';
+    let digits = &bytes[usize::from(is_negative)..];
+    let (mut mantissa, mut whole) = (0u64, digits.len());
+    for (at, byte) in digits.iter().enumerate() {
+        match byte.wrapping_sub(b'0') {
+            digit @ 0..=9 => mantissa = mantissa.wrapping_mul(10).wrapping_add(digit.into()),
+            _ if *byte == b'.' && whole == digits.len() => whole = at,
+            _ => return None,
+        }
     }
+    let decimals = digits.len().saturating_sub(whole + 1);
+    let starts_with_zero = *digits.first()? == b'0';
+    let is_ambiguous = decimals == 3 && whole <= 3 && !starts_with_zero;
+    if whole == 0 || starts_with_zero && whole > 1 || is_ambiguous && decimal != '.' {
+        return None;
+    }
+    let value = match whole + decimals {
+        ..=15 => f64::from_bits(
+            (mantissa as i64 as f64 / POWERS[decimals]).to_bits() | u64::from(is_negative) << 63,
+        ),
+        _ => text.parse().ok().filter(|it: &f64| it.is_finite())?,
+    };
+    let mark = match (whole < digits.len(), is_ambiguous) {
+        (false, _) => Mark::None,
+        (true, false) => Mark::Certain('.'),
+        (true, true) => Mark::Ambiguous('.'),
+    };
+    Some(Number { value, mark, unit: "" })
 }
 
 fn formatted(text: &str, decimal: char) -> Option<Number<'_>> {
+    // `1.5e-7`, without an allocation.
+    if let [b'-', b'1'..=b'9', b'.', ..] | [b'1'..=b'9', b'.', ..] = text.as_bytes()
+        && text.contains(['e', 'E'])
+        && let Ok(value) = text.parse::<f64>()
+    {
+        return value.is_finite().then_some(Number { value, mark: Mark::Certain('.'), unit: "" });
+    }
     let Some(start) = text.bytes().position(|byte| byte.is_ascii_digit()) else {
         return accounting_zero(text);
     };
@@ -202,6 +231,14 @@ mod tests {
             for (text, decimal) in spellings.split('|').flat_map(|it| [(it, '.'), (it, ',')]) {
                 assert_eq!(parse(text, decimal).map(|it| it.value), Some(value), "{text}");
             }
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn plain_numbers_have_the_bits_of_the_standard_parser(text in "-?(0|[1-9][0-9]{0,17})(\\.[0-9]{0,18})?(e-?[0-9]{1,2})?") {
+            let expected: f64 = text.parse().unwrap();
+            assert_eq!(parse(&text, '.').unwrap().value.to_bits(), expected.to_bits());
         }
     }
 

@@ -3,12 +3,13 @@
 
 use super::clock;
 use super::date::{Date, FieldOrder};
-use super::number::{self, Mark, are_digits, zero_padded};
+use super::number::{self, Mark, Number, are_digits, zero_padded};
 use super::text::normalised;
 use super::timestamp::{TimeUnit, in_format};
 use super::{Cell, DOTTED_MONTH, EXACT, Notation, Spelling};
 use crate::rows::{Cells, ColumnHead, Form};
 use crate::transform::moment_as_text;
+use foldhash::HashMap;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -92,27 +93,31 @@ impl Parser {
     }
 
     /// Reads trimmed text.
-    #[inline]
     pub(crate) fn parse<'a>(&'a self, text: &'a str) -> (Cell, Detail<'a>) {
-        let shared = &*self.shared;
-        let number = number::parse(text, self.decimal());
-        let is_final = !shared.legacy
-            && !self.spelling.dotted_months
-            && (shared.formats.is_empty() || self.spelling.numeric);
-        match number {
-            Some(number) if is_final && !shared.sentinels.contains(&number.value) => (
-                Cell::Number(number.value),
-                Detail::Number { mark: number.mark, unit: number.unit },
-            ),
-            _ => self.parse_slowly(text, number),
+        match number::parse(text, self.decimal()) {
+            Some(Number { value, mark, unit }) if self.numbers_are_final() => {
+                (Cell::Number(value), Detail::Number { mark, unit })
+            }
+            number => self.parse_slowly(text, number),
         }
     }
 
-    fn parse_slowly<'a>(
-        &'a self,
-        text: &'a str,
-        number: Option<number::Number<'a>>,
-    ) -> (Cell, Detail<'a>) {
+    /// Whether what parses as a number is one, rather than a date or a missing-value marker.
+    fn numbers_are_final(&self) -> bool {
+        let Shared { legacy, formats, sentinels, .. } = &*self.shared;
+        !legacy
+            && !self.spelling.dotted_months
+            && sentinels.is_empty()
+            && (formats.is_empty() || self.spelling.numeric)
+    }
+
+    /// For the cells of one column of a chunk.
+    pub(crate) fn reader(&self) -> Reader<'_> {
+        let plain = self.numbers_are_final().then(|| self.decimal());
+        Reader { parser: self, plain, known: HashMap::default() }
+    }
+
+    fn parse_slowly<'a>(&'a self, text: &'a str, number: Option<Number<'a>>) -> (Cell, Detail<'a>) {
         let shared = &*self.shared;
         if shared.plain {
             let value = text.parse().ok().filter(|it: &f64| it.is_finite());
@@ -130,12 +135,16 @@ impl Parser {
         }
         let date = |time: f64| Cell::Date(if shared.legacy { time.floor() } else { time });
         let own = self.spelling.dotted_months.then_some(DOTTED_MONTH);
-        for format in shared.formats.iter().map(String::as_str).chain(own) {
+        let formats = shared
+            .formats
+            .iter()
+            .filter(|_| number.is_none() || shared.legacy || !self.spelling.numeric);
+        for format in formats.map(String::as_str).chain(own) {
             if let Some(time) = in_format(text, format, shared.legacy) {
                 return (date(time), Detail::Format(format));
             }
         }
-        if let Some(number::Number { value, mark, unit }) = number {
+        if let Some(Number { value, mark, unit }) = number {
             return (Cell::Number(value), Detail::Number { mark, unit });
         }
         if let Some(found) = Date::parse(text) {
@@ -234,6 +243,45 @@ impl Parser {
             _ if self.shared.legacy => text.into(),
             _ => normalised(text),
         })
+    }
+}
+
+/// A [`Parser`] for many cells: plain numbers take a short path, and recurring text is parsed once.
+pub(crate) struct Reader<'a> {
+    parser: &'a Parser,
+    /// The decimal mark, if the short path applies.
+    plain: Option<char>,
+    known: HashMap<&'a str, (Cell, Detail<'a>)>,
+}
+
+impl<'a> Reader<'a> {
+    const KNOWN_MAX: usize = 256;
+
+    #[inline(always)]
+    pub(crate) fn plain(&self, text: &'a str) -> Option<Number<'a>> {
+        number::plain(text, self.plain?)
+    }
+
+    pub(crate) fn parse(&mut self, text: &'a str) -> (Cell, Detail<'a>) {
+        if let Some(known) = self.known.get(text) {
+            return *known;
+        }
+        let parsed = self.parser.parse(text);
+        if self.known.len() < Self::KNOWN_MAX {
+            self.known.insert(text, parsed);
+        }
+        parsed
+    }
+
+    /// As [`Parser::cell`].
+    #[inline(always)]
+    pub(crate) fn cell(&mut self, cells: &'a Cells, row: usize) -> (Cell, &'a str) {
+        let Cells::Texts(texts) = cells else { return self.parser.cell(cells, row) };
+        let text = texts.get(row);
+        match self.plain(text) {
+            Some(number) => (Cell::Number(number.value), text),
+            None => (self.parse(text).0, text),
+        }
     }
 }
 
