@@ -40,50 +40,38 @@ const fn error(name: &'static str, about: &'static str) -> Metric {
 
 /// All metrics, those of a task ordered by name.
 pub const METRICS: [Metric; 14] = [
-    good("accuracy", ANY, "the share of rows whose most likely class is right"),
-    good(
-        "auc",
-        CURVES,
-        "the area under the ROC curve; of several classes the mean, each against the rest",
-    ),
+    good("accuracy", ANY, "fraction of rows classified correctly"),
+    good("auc", CURVES, "area under the ROC curve; one-vs-rest macro average if multiclass"),
     good(
         "average_precision",
         CURVES,
-        "the area under the curve of precision over recall; of several classes the mean",
+        "area under the precision-recall curve; macro average if multiclass",
     ),
-    good("balanced_accuracy", ANY, "the mean share of the rows of a class that are found"),
-    good("f1", ANY, "the harmonic mean of precision and recall"),
+    good("balanced_accuracy", ANY, "mean per-class recall"),
+    good("f1", ANY, "F1 score of the positive class; macro average if multiclass"),
     Metric {
         name: "loss",
         more_is_better: false,
-        about: "the cross-entropy, also called log loss",
+        about: "cross-entropy (log loss)",
         of: Kind::Classes(ANY),
     },
-    good(
-        "precision",
-        ANY,
-        "how many of those that were said to be of the second class are; of more classes the mean",
-    ),
-    good(
-        "recall",
-        ANY,
-        "how many of those that are of the second class were found; of more classes the mean",
-    ),
+    good("precision", ANY, "precision of the positive class; macro average if multiclass"),
+    good("recall", ANY, "recall of the positive class; macro average if multiclass"),
     good(
         "top5_accuracy",
         6..=usize::MAX,
-        "the share of rows whose class is among the five most likely",
+        "fraction of rows whose class is among the top five predictions",
     ),
-    error("loss", "the mean squared error"),
-    error("mae", "the mean absolute error"),
-    error("mape", "the mean absolute error as a share of the value, over values other than 0"),
+    error("loss", "mean squared error"),
+    error("mae", "mean absolute error"),
+    error("mape", "mean absolute percentage error as a fraction, over non-zero targets"),
     Metric {
         name: "r2",
         more_is_better: true,
-        about: "the share of the variance that is explained",
+        about: "coefficient of determination (R²)",
         of: Kind::Values,
     },
-    error("rmse", "the root of the mean squared error"),
+    error("rmse", "root mean squared error"),
 ];
 
 impl Problem {

@@ -5,8 +5,8 @@ use crate::{Batch, Mode, UnitError};
 use burn::tensor::{Tensor, TensorData};
 use wallaby_core::parameter::{Accepts, Parameter};
 
-const SHIFT: &str = "How many pixels images are moved at most while training, in any direction; edges are repeated.";
-const MIRROR: &str = "Whether half of the images are seen in a mirror while training.";
+const SHIFT: &str = "Augmentation: maximum random translation in pixels, with edge padding.";
+const MIRROR: &str = "Augmentation: random horizontal flip with probability 0.5.";
 
 /// How images are changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -19,11 +19,10 @@ use wallaby_data::{Inputs, Problem};
 /// Blocks that are worth a try on small images.
 const BLOCKS: &[&[i64]] = &[&[16, 32], &[32, 64], &[32, 64, 128]];
 
-const CHANNELS: &str =
-    "Channels of each block; each block halves the height and width of its image.";
-const KERNEL: &str = "Height and width of the convolutions.";
-const NORM: &str = "Whether each convolution is followed by a normalisation over the mini-batch.";
-const POOLING: &str = "What becomes of four pixels: their greatest value, or their mean.";
+const CHANNELS: &str = "Output channels of each block; a block halves the height and width.";
+const KERNEL: &str = "Convolution kernel size.";
+const NORM: &str = "Apply batch normalisation after each convolution.";
+const POOLING: &str = "Type of 2 × 2 pooling.";
 
 /// The architecture of the family `cnn`.
 #[derive(Debug, Clone, Copy, Default)]

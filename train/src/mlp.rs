@@ -15,9 +15,8 @@ use wallaby_data::{Inputs, Problem};
 /// Hidden layers that are worth a try on small and middle-sized tables.
 const SHAPES: &[&[i64]] = &[&[32], &[128], &[256], &[64, 32], &[128, 64], &[256, 128]];
 
-const HIDDEN: &str = "Widths of the hidden layers; an empty list makes a linear model.";
-const DROPOUT: &str =
-    "Share of the hidden outputs, and of what categories became, set to zero while training.";
+const HIDDEN: &str = "Hidden layer sizes; an empty list gives a linear model.";
+const DROPOUT: &str = "Dropout rate of hidden layers and categorical embeddings.";
 
 /// The architecture of the family `mlp`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -42,7 +41,7 @@ impl Architecture for Mlp {
     }
 
     fn about(&self) -> &'static str {
-        "multilayer perceptron, for any data"
+        "multilayer perceptron (MLP), for any data"
     }
 
     fn parameters(&self) -> Vec<Parameter> {
@@ -54,10 +53,9 @@ impl Architecture for Mlp {
         let embedding = Accepts::Int { low: 1, high: 1024 };
         vec![
             Parameter::new("hidden", hidden, widths(&[128]), HIDDEN).searched(shapes).shaping(),
-            Parameter::new("activation", activation, "relu", "What follows each hidden layer."),
+            Parameter::new("activation", activation, "relu", "Activation of the hidden layers."),
             Parameter::new("dropout", dropout, 0.0, DROPOUT).searched(shares),
-            Parameter::new("embedding", embedding, 8, "How many numbers each category becomes.")
-                .shaping(),
+            Parameter::new("embedding", embedding, 8, "Categorical embedding dimension.").shaping(),
         ]
     }
 

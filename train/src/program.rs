@@ -15,14 +15,15 @@ use wallaby_programs::{Error, Job, RESUMES, trial};
 pub use wallaby_programs::{FOLDER, Hosting, is_about_program, is_inside};
 pub use workers::{Workers, described};
 
-const COMMAND: &str = "The command. {learning_rate} stands for the value of that parameter.";
-const FUNCTION: &str = "The file and the name of a function in Python, such as `train.py:objective`. It is \
-                        given the configuration, and returns the metric.";
-const PLACE: &str = "The folder in which it runs; if absent, that of the study file.";
-const EPOCHS: &str = "How many epochs a whole trial has.";
-const FROM_FILES: &str = "Whether it goes on from the files that it has kept in `$WALLABY_FOLDER` if it is \
-                          started again; otherwise it begins anew.";
-const OTHERS: &str = "Whatever else the program wants to know.";
+const COMMAND: &str =
+    "The command to run; {learning_rate} is replaced by that hyperparameter's value.";
+const FUNCTION: &str = "The file and name of a Python function, such as `train.py:objective`. It takes the \
+     configuration and returns the metric.";
+const PLACE: &str = "Working directory; default: the folder of the study file.";
+const EPOCHS: &str = "Number of epochs in a full trial.";
+const FROM_FILES: &str = "Whether a restarted program resumes from its checkpoint in `$WALLABY_FOLDER` instead of \
+     starting from scratch.";
+const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 
 /// A family whose trials are processes.
 #[derive(Debug)]
@@ -59,8 +60,8 @@ impl Family for Program {
 
     fn about(&self) -> &'static str {
         match self.name {
-            "command" => "any command that prints its metrics; reads data of its own",
-            _ => "a function in Python; reads data of its own",
+            "command" => "any command that prints its metrics; loads its own data",
+            _ => "a Python function; loads its own data",
         }
     }
 

@@ -48,7 +48,7 @@ impl Recipe {
         vec![
             Parameter::new("optimizer", Accepts::Words(OPTIMIZERS.to_vec()), "adam", OPTIMIZER)
                 .shaping(),
-            Parameter::new("learning_rate", rate, 1e-3, "Step size of the optimizer.")
+            Parameter::new("learning_rate", rate, 1e-3, "Learning rate of the optimizer.")
                 .searched(rates),
             Parameter::new("schedule", courses, "constant", SCHEDULE),
             Parameter::new(SCHEDULE_EPOCHS, epochs, 10, FOR_HOW_LONG).of_whole_trial(),
@@ -60,7 +60,7 @@ impl Recipe {
             Parameter::new("epsilon", float(EPSILON_MIN, 1.0), 1e-8, EPSILON),
             Parameter::new("clip", float(0.0, SINGLE_MAX), 0.0, CLIP),
             Parameter::new("average", fraction, 0.0, AVERAGE).shaping(),
-            Parameter::new("batch_size", SIZES, 32, "Rows of a mini-batch.").searched(sizes),
+            Parameter::new("batch_size", SIZES, 32, "Rows per mini-batch.").searched(sizes),
             Parameter::new("class_weights", weights, "equal", CLASS_WEIGHTS),
             Parameter::new("label_smoothing", float(0.0, 0.9), 0.0, LABEL_SMOOTHING),
             Parameter::new("huber", float(0.0, SINGLE_MAX), 0.0, HUBER),
@@ -114,26 +114,26 @@ fn rule(settings: Settings<'_>) -> Result<Rule, UnitError> {
 const OPTIMIZERS: &[&str] = &["sgd", "adam", "adamw", "rmsprop", "lion"];
 const SIZES: Accepts = Accepts::Int { low: 1, high: 65_536 };
 
-const OPTIMIZER: &str = "The optimizer; lion wants a third of adam's learning rate or less.";
-const SCHEDULE: &str = "How the learning rate changes while a trial trains: it stays, falls by steps to a \
-                        hundredth, falls smoothly, or rises and falls.";
+const OPTIMIZER: &str = "Optimizer; lion needs a third of adam's learning rate or less.";
+const SCHEDULE: &str =
+    "Learning rate schedule; step divides the rate by 10 at 50 % and again at 75 %.";
 const FOR_HOW_LONG: &str =
-    "Over how many epochs it does; if absent, over those of a whole trial when the study begins.";
-const WARMUP: &str = "For which part of that time the learning rate grows from nothing first.";
+    "Length of the schedule in epochs; default: `budget.epochs` at the study's start.";
+const WARMUP: &str = "Fraction of the schedule spent on linear warmup from 0.";
 const WEIGHT_DECAY: &str =
     "L2 penalty in the gradient (sgd, adam, rmsprop), decoupled decay (adamw, lion).";
-const BETA1: &str = "Decay of the first moment of adam, adamw and lion.";
-const BETA2: &str =
-    "Decay of the second moment of adam, adamw and rmsprop, and of the moment of lion.";
+const BETA1: &str = "First-moment decay of adam, adamw and lion.";
+const BETA2: &str = "Second-moment decay of adam, adamw and rmsprop; momentum decay of lion.";
 const EPSILON: &str = "Added to the denominator of adam, adamw and rmsprop.";
-const CLIP: &str = "The greatest length of a gradient; longer ones are shortened. 0 for no limit.";
-const AVERAGE: &str = "Validates and predicts with a moving average of the weights that decays so much a \
-                       step, such as 0.99. 0 for the weights themselves.";
+const CLIP: &str = "Maximum gradient norm; 0 disables clipping.";
+const AVERAGE: &str = "Per-step decay, such as 0.99, of an exponential moving average (EMA) of the weights, used \
+     for validation and prediction; 0 disables it.";
 const CLASS_WEIGHTS: &str =
-    "Whether all rows count alike while training, or all classes, however rare.";
-const LABEL_SMOOTHING: &str = "The share of each row's class that is given to all classes alike.";
-const HUBER: &str = "Errors of a regression above so many deviations of the target count by their size, \
-                     not by its square. 0 for none.";
+    "Class weights in the training loss; balanced is inverse to class frequency.";
+const LABEL_SMOOTHING: &str =
+    "Label smoothing: the probability mass spread evenly over all classes.";
+const HUBER: &str = "Huber loss threshold for regression, in standard deviations of the target; 0 uses squared \
+     error.";
 
 /// The end of what single precision holds in full, rounded to one digit: what is smaller loses
 /// digits, and then vanishes.

@@ -13,7 +13,7 @@ use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::value::Config;
 use wallaby_data::{Inputs, Problem};
 
-const CELL: &str = "How memory is kept from step to step.";
+const CELL: &str = "Recurrent cell type.";
 
 /// The architecture of the family `recurrent`.
 #[derive(Debug, Clone, Copy, Default)]

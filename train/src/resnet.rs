@@ -21,8 +21,8 @@ use wallaby_data::{Inputs, Problem};
 
 const STAGES: usize = 3;
 
-const DEPTH: &str = "Blocks of each of the three stages; a block has two convolutions.";
-const WIDTH: &str = "Channels of the first stage; each further stage has twice as many.";
+const DEPTH: &str = "Residual blocks in each of the three stages; a block has two convolutions.";
+const WIDTH: &str = "Channels of the first stage; each later stage doubles them.";
 
 /// The architecture of the family `resnet`.
 #[derive(Debug, Clone, Copy, Default)]

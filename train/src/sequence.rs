@@ -7,8 +7,8 @@ use wallaby_core::space::Domain;
 use wallaby_core::value::{Config, Value};
 use wallaby_data::{Inputs, Problem};
 
-const UNITS: &str = "How many numbers the network keeps of each step.";
-const LAYERS: &str = "How many layers read the steps, each what the one before it tells.";
+const UNITS: &str = "Hidden size per time step.";
+const LAYERS: &str = "Number of stacked recurrent or transformer layers.";
 
 /// The parameters that networks for sequences have.
 pub(crate) fn parameters() -> Vec<Parameter> {

@@ -17,7 +17,7 @@ use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::value::Config;
 use wallaby_data::{Inputs, Problem};
 
-const HEADS: &str = "In how many ways steps look at each other; `units` must be a multiple of it.";
+const HEADS: &str = "Number of attention heads; must divide `units`.";
 
 /// How many times as wide as a step the layer in the middle of each block is.
 const WIDENING: usize = 4;

@@ -26,14 +26,14 @@ use wallaby_core::value::Config;
 use wallaby_data::{Inputs, PartitionRows, Problem, Target, Task};
 
 const ROUNDS: &str =
-    "How many rounds an epoch adds; a round is a tree, or one for each of several classes.";
-const TREE_DEPTH: &str = "How many questions a tree asks of a row at most.";
-const SHRINKAGE: &str = "How much of what it could put right each tree does; what others call the \
-                         learning rate of boosting.";
-const ROW_SHARE: &str = "The share of the rows that each round sees.";
-const COLUMN_SHARE: &str = "The share of the columns that each tree sees.";
-const LEAF_WEIGHT: &str = "How much must come together in a leaf; of a regression, so many rows.";
-const LEAF_PENALTY: &str = "L2 penalty of the values of leaves.";
+    "Boosting rounds per epoch; a round adds one tree, or one per class if multiclass.";
+const TREE_DEPTH: &str = "Maximum tree depth (XGBoost's `max_depth`).";
+const SHRINKAGE: &str = "Learning rate of boosting (XGBoost's `eta`).";
+const ROW_SHARE: &str = "Fraction of rows sampled per round (XGBoost's `subsample`).";
+const COLUMN_SHARE: &str = "Fraction of features sampled per tree (XGBoost's `colsample_bytree`).";
+const LEAF_WEIGHT: &str =
+    "Minimum Hessian sum in a leaf, or rows for regression (XGBoost's `min_child_weight`).";
+const LEAF_PENALTY: &str = "L2 regularisation of leaf values (XGBoost's `lambda`).";
 
 /// Begins every state.
 const MAGIC: &[u8] = b"wallaby trees 1\n";
@@ -48,7 +48,7 @@ impl Family for Trees {
     }
 
     fn about(&self) -> &'static str {
-        "gradient-boosted trees, for tables"
+        "gradient-boosted trees, for tabular data"
     }
 
     fn wants_all_rows(&self) -> bool {

@@ -12,9 +12,9 @@ use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_data::{Partition, PartitionRows, Problem, Task};
 use wallaby_programs::worker::{self, Order};
 
-const CLASS: &str = "The file and the name of a class in Python, such as `train.py:Digits`.";
-const COMMAND: &str = "The command that starts a program which does units, see docs/worker.md.";
-const OTHERS: &str = "Whatever else it wants to know.";
+const CLASS: &str = "The file and name of a Python class, such as `train.py:Digits`.";
+const COMMAND: &str = "The command that starts a worker process, see docs/worker.md.";
+const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 
 /// A family whose models are trained by processes of the user's.
 #[derive(Debug)]
@@ -110,8 +110,8 @@ impl Family for Workers {
 
     fn about(&self) -> &'static str {
         match self.name {
-            "python" => "a class of yours in Python, such as a network in PyTorch",
-            _ => "a program of yours in any language, which trains and answers",
+            "python" => "your own Python class, such as a PyTorch model",
+            _ => "your own model in any language, through the worker protocol",
         }
     }
 
