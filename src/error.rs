@@ -24,43 +24,43 @@ use wallaby_train::DeviceError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 #[repr(u8)]
 pub enum Code {
-    /// the command did what it was asked to do
+    /// success
     Done = 0,
-    /// unexpected: a bug, or a broken machine
+    /// unexpected error: a bug or a system failure
     Unexpected = 1,
-    /// the command line or the configuration is wrong
+    /// invalid command line or configuration
     Usage = 2,
-    /// the study file is wrong
+    /// invalid study file
     StudyFile = 3,
-    /// the data is wrong
+    /// invalid data
     Data = 4,
-    /// there is no such device
+    /// device not available
     Device = 5,
-    /// the run folder cannot be used: in use, of another study, of a newer version, or none
+    /// unusable run folder: in use, from another study or a newer version, or not a run folder
     RunFolder = 6,
-    /// the journal or a blob is damaged
+    /// corrupt journal or blob
     Damaged = 7,
-    /// no space left on the disk
+    /// out of disk space
     StorageFull = 8,
     /// no trial has a result
     NoResult = 9,
-    /// a check failed: `verify` found other bits, or `simulate` a broken promise
+    /// a check failed: `verify` found a mismatch, or `simulate` a violated invariant
     CheckFailed = 10,
-    /// bits cannot be compared: this machine has another numerics class
+    /// results cannot be compared bitwise: this machine has a different numerics class
     OtherNumerics = 11,
-    /// the study is paused; the same command continues it
+    /// the study is paused; rerun the command to resume
     Paused = 12,
-    /// no node of the cluster answers, or the cluster has no leader
+    /// the cluster is unreachable or has no leader
     Unreachable = 13,
-    /// the nodes of the cluster have another secret or another protocol
+    /// the cluster uses a different secret or protocol version
     NotAdmitted = 14,
-    /// the time limit is reached (`wait`, `dev`)
+    /// timed out (`wait`, `dev`)
     TimedOut = 15,
     /// the study was cancelled
     Cancelled = 16,
-    /// it is not known whether the cluster has taken the request; the message says how to find out
+    /// unknown whether the cluster applied the request; the message says how to check
     OutcomeUnknown = 17,
-    /// interrupted twice; the same command continues
+    /// interrupted twice; rerun the command to resume
     Interrupted = 130,
 }
 

@@ -17,20 +17,20 @@ use wallaby_links::secret::Secret;
 /// How long a leader may take to show that there is one.
 const LEADER: Duration = Duration::from_secs(3);
 
-/// Write everything that a cluster has into one file
+/// Back up a cluster to a single file
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby backup cluster.tar --cluster my-cluster
   wallaby backup cluster.tar --checkpoints
 
-The file has all studies with their records, their data and their best models. The cluster goes on
-meanwhile. `wallaby restore` makes a new cluster of it.")]
+The backup holds every study with its journal records, data and best model. The cluster keeps \
+running meanwhile. `wallaby restore` creates a new cluster from it.")]
 pub(super) struct BackupArgs {
-    /// The new file
+    /// The backup file to create
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Also write the checkpoints of trials that have not ended; otherwise these begin again
+    /// Include the checkpoints of unfinished trials; otherwise they restart from scratch
     #[arg(long)]
     checkpoints: bool,
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub(super) fn backup(args: &BackupArgs) -> Outcome {
 /// Which node a command is about.
 #[derive(Debug, Args)]
 struct ThisNode {
-    /// The configuration file of the node [variable: WALLABY_CLUSTER]
+    /// The node's configuration file [variable: WALLABY_CLUSTER]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -75,17 +75,17 @@ fn founder((config, secret): &(NodeConfig, String)) -> Founder<'_> {
     Founder { data: &config.data, name: &config.name, secret }
 }
 
-/// Make the first node of a new cluster from a backup
+/// Restore a backup as the first node of a new cluster
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby restore cluster.tar --config my-cluster/cluster.toml
   wallaby node --config my-cluster/cluster.toml
 
-The data folder of the node must be empty. Start this node first. All other nodes join it with empty
-data folders: an old folder belongs to the old cluster.")]
+The node's data folder must be empty. Start this node first. The other nodes must join with \
+empty data folders: an existing one belongs to the old cluster.")]
 pub(super) struct RestoreArgs {
-    /// The file that `wallaby backup` wrote
+    /// A file written by `wallaby backup`
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -110,21 +110,21 @@ pub(super) fn restore(args: &RestoreArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-/// Let a cluster go on from one voter when the others are lost for good
+/// Force recovery from one voter after quorum is permanently lost
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby recover --config my-cluster/cluster.toml
   wallaby recover --config my-cluster/cluster.toml --lose-newest-records
 
-Stop this node first. It becomes the only voter of a cluster that goes on from here. What the lost voters
-had recorded and this one had not is lost; without --lose-newest-records the command only shows what
-this node has. If several voters are left, choose the one with the newest record.
+Stop this node first. It becomes the cluster's only voter. Records that only the lost voters had \
+are lost; without --lose-newest-records the command only shows what this node has. If several \
+voters survive, choose the one with the newest record.
 
-All other nodes join the new cluster by themselves when they see it, with the data that they have; also
-a voter that comes back after all, whose journal is then set aside. Others vote again soon.")]
+The other nodes rejoin automatically when they reach it, and keep their data. So does a lost \
+voter that returns; its journal is set aside. More voters are promoted soon afterwards.")]
 pub(super) struct RecoverArgs {
-    /// Do it, and lose what only the other voters had
+    /// Perform the recovery, and lose the records that only other voters had
     #[arg(long)]
     lose_newest_records: bool,
     #[command(flatten)]

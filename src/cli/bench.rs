@@ -14,7 +14,7 @@ use super::{Outcome, show};
 use clap::{Args, Subcommand};
 use wallaby_train::Registry;
 
-/// Measure how fast Wallaby itself is, and how well it searches
+/// Benchmark Wallaby's overhead and search quality
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:

@@ -17,7 +17,7 @@ Example:
   wallaby best runs/digits-1
   wallaby best runs/digits-1 --json | jq .config
 
-While a run is under way, its weights are not written yet.")]
+The weights file is not written while the run is in progress.")]
 pub(super) struct BestArgs {
     #[command(flatten)]
     path: RunPath,

@@ -19,14 +19,14 @@ use wallaby_actors::memory::granted;
 use wallaby_data::mistake::counted;
 use wallaby_train::Registry;
 
-/// Check a study file and its data, and show what is understood of it
+/// Validate a study file and its data, and show how they are interpreted
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  wallaby check examples/digits.toml")]
 pub(super) struct CheckArgs {
     /// The study file (TOML, or JSON if it ends in .json), or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The study of a cluster whose data is to be used, as for `wallaby submit`
+    /// Use the data of this cluster study, as `wallaby submit` does
     #[arg(long, value_name = "STUDY")]
     data_of: Option<String>,
     #[command(flatten)]
@@ -36,8 +36,8 @@ pub(super) struct CheckArgs {
     /// Run the first trial, and show which output lines become which values. Nothing is recorded
     #[arg(long, conflicts_with_all = ["json", "data_of"])]
     trial: bool,
-    /// Print a JSON object: source, columns (name, holds, missing, becomes), first (rows, as texts),
-    /// target, task, why, rows, search, code
+    /// Print a JSON object: source, columns (name, holds, missing, becomes), first (rows, as
+    /// strings), target, task, why, rows, search, code, warnings
     #[arg(long)]
     json: bool,
 }

@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-/// Remove files that ended runs no longer need; without --yes only show them
+/// Delete files that finished runs no longer need; a dry run without --yes
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -19,21 +19,21 @@ Example:
   wallaby clean --yes
   wallaby clean --all runs/digits-1 --yes
 
-Without --all it removes checkpoints and partitions, and keeps the best model, the journal and the
-tables. With --all it removes whole runs: all that have ended, or those that you name. It never
-removes files that Wallaby did not write, nor touches a run that is in use. If one of the runs that
-you name cannot be cleaned, it removes nothing.")]
+By default it deletes checkpoints and partitions, and keeps the best model, the journal and the \
+result tables. With --all it deletes whole runs: all finished ones, or those you name. It never \
+deletes files that Wallaby did not write, or touches a run that is in use. If any named run \
+cannot be cleaned, nothing is deleted.")]
 pub(super) struct CleanArgs {
     /// The runs to clean [default: all runs in the folder]
     #[arg(value_name = "RUN")]
     runs: Vec<PathBuf>,
-    /// The folder with the runs
+    /// The folder that holds the runs
     #[arg(long, value_name = "DIR", default_value = "runs", conflicts_with = "runs")]
     dir: PathBuf,
-    /// Remove whole runs
+    /// Delete whole runs
     #[arg(long)]
     all: bool,
-    /// Remove the files
+    /// Delete the files instead of listing them
     #[arg(long)]
     yes: bool,
     /// Print a JSON array of objects: run, files, bytes, removed, why

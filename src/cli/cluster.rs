@@ -6,7 +6,7 @@ use crate::error::Code;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
-/// Make the files of a cluster: its secret, a sample configuration, certificates
+/// Generate a cluster's secret, sample configuration and certificates
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  wallaby cluster init my-cluster")]
 pub(super) struct ClusterCommand {
@@ -16,30 +16,30 @@ pub(super) struct ClusterCommand {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Write a new secret and a sample configuration
+    /// Generate a new secret and a sample configuration
     #[command(after_help = "\
 Example:
   wallaby cluster init my-cluster
   wallaby node --config my-cluster/cluster.toml
 
-Each computer needs both files. The secret is the same everywhere; in the configuration, [node]
-belongs to one computer. Whoever has the secret can do everything in the cluster.")]
+Every machine needs both files. The secret is the same everywhere; the [node] section of the \
+configuration is per machine. The secret grants full control of the cluster.")]
     Init {
-        /// The folder for both files
+        /// The output folder
         #[arg(value_name = "DIR", default_value = ".")]
         dir: PathBuf,
     },
-    /// Write a certificate for a program that reads the metrics of nodes
+    /// Generate a client certificate for scraping node metrics
     #[command(after_help = "\
 Example:
   wallaby cluster certificate prometheus --cluster my-cluster
   curl --cacert prometheus/authority.pem --cert prometheus/client.pem --key prometheus/client.key \\
     --connect-to node.wallaby:7701:10.0.0.1:7701 https://node.wallaby:7701/metrics
 
-Whoever has the key can do everything in the cluster. For a program that is not to be trusted so far,
-let the nodes answer on `node.metrics`.")]
+The key grants full control of the cluster. For a less trusted scraper, serve the metrics on \
+`node.metrics` instead.")]
     Certificate {
-        /// The folder for the files
+        /// The output folder
         #[arg(value_name = "DIR")]
         dir: PathBuf,
         #[command(flatten)]

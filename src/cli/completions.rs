@@ -5,7 +5,7 @@ use crate::error::Code;
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
 
-/// Print the completions for a shell
+/// Print a shell completion script
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:

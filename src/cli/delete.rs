@@ -7,20 +7,20 @@ use clap::Args;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{StudyPhase, WantedPhase};
 
-/// Remove an ended study from a cluster; without --yes only show it
+/// Delete a finished study from a cluster; a dry run without --yes
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby delete digits
   wallaby delete digits --yes
 
-This removes its data, its results and its best model from all nodes. Run folders that were fetched
-stay. Cancel a study that is still under way first.")]
+Deletes its data, results and best model from all nodes. Fetched run folders are kept. Cancel an \
+unfinished study first.")]
 pub(super) struct DeleteArgs {
     /// The study
     #[arg(value_name = "STUDY")]
     study: String,
-    /// Remove it
+    /// Confirm the deletion
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use wallaby_core::cluster::is_voters;
 
-/// Run a whole cluster on this computer, to try things out
+/// Run a local multi-node cluster for development
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -18,31 +18,31 @@ Example:
   wallaby dev stop node2 --dir my-cluster
   wallaby dev start node2 --dir my-cluster
 
-Each node is a process with its own port, folder and log (DIR/NODE/log). Ctrl-C stops all of them.
-The same command starts the same cluster again."
+Each node is a process with its own port, folder and log (DIR/NODE/log). Ctrl-C stops them all. \
+Rerun the command to restart the same cluster."
 )]
 pub(super) struct DevArgs {
     #[command(subcommand)]
     action: Option<Action>,
-    /// How many nodes [default: 3, or those of an existing cluster]
+    /// Number of nodes [default: 3, or those of an existing cluster]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64))]
     nodes: Option<u32>,
-    /// The folder of the cluster
+    /// The cluster's folder
     #[arg(long, value_name = "DIR", default_value = DIR)]
     dir: PathBuf,
-    /// How many units each node runs at once; for a new cluster
+    /// Concurrent units per node; new clusters only
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
     slots: u32,
-    /// How many nodes vote: 1, 3, 5 or 7; for a new cluster [default: 3 if there are so many, else 1]
+    /// Number of voters: 1, 3, 5 or 7; new clusters only [default: 3, or 1 with fewer nodes]
     #[arg(long, value_name = "N", value_parser = voters)]
     voters: Option<u32>,
-    /// How many nodes hold each partition; for a new cluster
+    /// Replicas of each partition; new clusters only
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=16))]
     replicas: u32,
-    /// How many seconds to wait until the cluster is ready
+    /// Seconds to wait for the cluster to be ready
     #[arg(long, value_name = "S", default_value_t = 60)]
     timeout: u64,
-    /// Return when the cluster is ready; `wallaby dev stop` ends it
+    /// Run in the background once the cluster is ready; stop it with `wallaby dev stop`
     #[arg(long)]
     detach: bool,
 }
@@ -53,7 +53,7 @@ const DIR: &str = "dev-cluster";
 /// The cluster that is meant.
 #[derive(Debug, Args)]
 struct Folder {
-    /// The folder of the cluster [variable: WALLABY_CLUSTER] [default: dev-cluster]
+    /// The cluster's folder [variable: WALLABY_CLUSTER] [default: dev-cluster]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
@@ -68,7 +68,7 @@ impl Folder {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Start a node that was stopped
+    /// Start a stopped node
     #[command(after_help = "Example:\n  wallaby dev start node2 --dir my-cluster")]
     Start {
         /// The node
@@ -96,7 +96,7 @@ enum Action {
     Status {
         #[command(flatten)]
         folder: Folder,
-        /// Print a JSON array of objects: name, pid (null if it does not run), log
+        /// Print a JSON array of objects: name, pid (null if not running), log
         #[arg(long)]
         json: bool,
     },

@@ -7,15 +7,15 @@ use crate::{json, printed};
 use clap::Args;
 use wallaby_train::device::{DeviceError, DeviceKind, Devices, candidates};
 
-/// List what this computer can train on, and why something cannot be used
+/// List this machine's training devices, and why any is unavailable
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby devices
   wallaby run examples/digits.toml --set run.device=auto
 
-A study uses the processor unless `run.device` says otherwise; a node of a cluster, unless `node.device` \
-does. `auto` is the best device that is ready here.")]
+The default is the CPU. Set `run.device` for a local run, or `node.device` for a cluster node. \
+`auto` picks the best available device.")]
 pub(super) struct DevicesArgs {
     /// Print a JSON array of objects: device, name, ready, auto, problem
     #[arg(long)]

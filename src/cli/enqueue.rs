@@ -13,18 +13,18 @@ use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::Phase;
 use wallaby_train::Registry;
 
-/// Have a study try a configuration that you know next
+/// Queue a configuration as a study's next trial
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby enqueue runs/digits-1 learning_rate=0.003 width=64
   wallaby enqueue digits learning_rate=0.003 --cluster my-cluster
 
-It is one of the study's trials. What it does not name is chosen by the study.")]
+It counts towards the study's trial budget. Hyperparameters that you omit are sampled.")]
 pub(super) struct EnqueueArgs {
     #[command(flatten)]
     path: RunPath,
-    /// A parameter and its value, as in a study file
+    /// A hyperparameter and its value, in study-file syntax
     #[arg(value_name = "NAME=VALUE", required = true, value_parser = key_and_value)]
     values: Vec<String>,
 }

@@ -18,7 +18,7 @@ const WAIT: Duration = Duration::from_secs(5);
 /// The wait before a cluster that is out of reach is asked again.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Show what has happened in a cluster
+/// Show a cluster's event log
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -26,11 +26,11 @@ Example:
   wallaby events --follow
   wallaby events --json | jq -r 'select(.kind == \"study-deleted\") | .user'
 
-The cluster keeps the newest 10000 events: nodes that came and went and why, elections, data that was
-moved, and who submitted, paused, cancelled or deleted a study. What happens again and again is
-counted.")]
+The cluster keeps the latest 10000 events: nodes joining and leaving and why, leader elections, \
+data transfers, and who submitted, paused, cancelled or deleted a study. Repeated events are \
+merged and counted.")]
 pub(super) struct EventsArgs {
-    /// Go on until Ctrl-C
+    /// Stream new events until Ctrl-C
     #[arg(long, short)]
     follow: bool,
     /// Print each event as a line of JSON: number, at, kind, text, node, study, user and more

@@ -17,7 +17,7 @@ use std::time::Duration;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_core::study::Phase;
 
-/// Write the trials and epochs of a run as tables, or give them to another tool
+/// Export a run's trials and epochs as tables, or to TensorBoard or MLflow
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -27,18 +27,18 @@ Example:
   MLFLOW_TRACKING_URI=http://127.0.0.1:5000 wallaby export runs/digits-1 --format mlflow
   wallaby export digits --cluster my-cluster --format tensorboard --out tb --follow
 
-Of tables it writes two: `trials` has a row for each trial, the best one first, and `epochs` has a row
-for each trial and epoch. Existing files with these names are replaced.")]
+Table formats produce two files: `trials` has one row per trial, best first, and `epochs` one \
+row per trial and epoch. Existing files with these names are overwritten.")]
 pub(super) struct ExportArgs {
     #[command(flatten)]
     path: RunPath,
-    /// The format of the tables, or the tool
+    /// The table format or tracking tool
     #[arg(long, value_enum, default_value = "csv")]
     format: Format,
-    /// The folder for the files [default: `export` in the run folder; for TensorBoard `tensorboard`]
+    /// The output folder [default: `export` in the run folder; for TensorBoard `tensorboard`]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Go on telling TensorBoard or MLflow of a study of a cluster until it ends
+    /// Stream a cluster study to TensorBoard or MLflow until it ends
     #[arg(long)]
     follow: bool,
     /// Print what was written as a JSON array of objects: table, path, rows, bytes
@@ -57,9 +57,9 @@ enum Format {
     Parquet,
     /// A JSON array of objects
     Json,
-    /// Files for TensorBoard
+    /// TensorBoard event files
     Tensorboard,
-    /// Runs of the MLflow server that MLFLOW_TRACKING_URI names
+    /// Runs on the MLflow server at MLFLOW_TRACKING_URI
     Mlflow,
 }
 

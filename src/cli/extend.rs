@@ -16,7 +16,7 @@ use wallaby_core::spec::Budget;
 use wallaby_core::study::{Phase, Study};
 use wallaby_train::Registry;
 
-/// Give a study a larger budget: a finished one goes on, and so does a running one
+/// Increase the budget of a running or finished study
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -24,30 +24,30 @@ Example:
   wallaby extend runs/digits-1 --trials +16 --epochs 10 --wall-clock +2h
   wallaby extend digits --target none --cluster my-cluster
 
-A number is the new total; with a + it is added to what the study has. Trials that had come to the \
-end of fewer epochs go on from where they were.")]
+A plain value is the new total; with + it is added to the current budget. Trials that completed \
+the old number of epochs resume where they stopped.")]
 pub(super) struct ExtendArgs {
     #[command(flatten)]
     path: RunPath,
-    /// How many trials there are in all, or how many more
+    /// Total or additional trials
     #[arg(long, value_name = "N|+N")]
     trials: Option<String>,
-    /// How many epochs a trial has in all, or how many more
+    /// Total or additional epochs per trial
     #[arg(long, value_name = "N|+N")]
     epochs: Option<String>,
-    /// How long the study may run in all, or for how much longer; `none` for no limit
+    /// Total or additional wall-clock time; `none` for no limit
     #[arg(long, value_name = "TIME|+TIME")]
     wall_clock: Option<String>,
-    /// The same for the time that all units take together
+    /// Total or additional compute time, summed over all units; `none` for no limit
     #[arg(long, value_name = "TIME|+TIME")]
     compute: Option<String>,
-    /// How long one trial may train, or how much longer; `none` for no limit
+    /// Total or additional training time per trial; `none` for no limit
     #[arg(long, value_name = "TIME|+TIME")]
     trial_timeout: Option<String>,
-    /// The value of the objective at which the study ends; `none` for none
+    /// The objective value at which the study stops; `none` removes it
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     target: Option<String>,
-    /// How many units run at once [default: what the study file says]
+    /// Number of concurrent units [default: from the study file]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     slots: Option<u32>,
     #[command(flatten)]

@@ -10,28 +10,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use wallaby_train::Registry;
 
-/// Make a run folder from a study of a cluster
+/// Download a cluster study into a run folder
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby fetch digits runs/digits
   wallaby verify runs/digits
 
-The folder does not need the cluster any more. If the study is still under way, the folder has its
-results so far; the same command fetches the rest later.")]
+The folder is usable without the cluster. For a running study it holds the results so far; rerun \
+the command to fetch the rest.")]
 pub(super) struct FetchArgs {
     /// The study
     #[arg(value_name = "STUDY")]
     study: String,
-    /// The run folder: a new one, or an earlier one of this study
+    /// The run folder: a new one, or an earlier fetch of this study
     #[arg(value_name = "DIR")]
     dir: PathBuf,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Leave out the data; `verify` then reads the original file
+    /// Skip the data; `verify` then reads the original file
     #[arg(long)]
     no_data: bool,
-    /// Take the best model only if a node has it; do not train it again, nor test it
+    /// Fetch the best model only if a node stores it; do not retrain or test it
     #[arg(long)]
     stored: bool,
     /// Print a JSON object: study, run, records, bytes, ended

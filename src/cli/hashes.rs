@@ -14,7 +14,7 @@ Example:
   wallaby hashes runs/digits-1
   diff <(wallaby hashes runs/digits-1) <(wallaby hashes runs/digits-2)
 
-Each line has the number of a trial, its epochs, and the BLAKE3 hash.")]
+Each line has the trial number, its epochs and the BLAKE3 hash.")]
 pub(super) struct HashesArgs {
     #[command(flatten)]
     path: RunPath,

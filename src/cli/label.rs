@@ -8,7 +8,7 @@ use clap::Args;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::ids::TrialId;
 
-/// Say something of a study: a note, tags, or that lists leave it out
+/// Set a study's note or tags, or archive it
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -16,20 +16,20 @@ Example:
   wallaby label runs/digits-1 --trial 3 --note 'good, but slow'
   wallaby label runs/digits-1 --archived true
 
-What is not named stays as it is. `wallaby list --all` also shows what is archived.")]
+Omitted options are left unchanged. `wallaby list --all` includes archived studies.")]
 pub(super) struct LabelArgs {
     #[command(flatten)]
     path: RunPath,
-    /// A text in place of the last one
+    /// Replace the note
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
-    /// The note is on this trial, not on the study
+    /// Attach the note to this trial instead of the study
     #[arg(long, value_name = "N", requires = "note")]
     trial: Option<u32>,
-    /// Tags in place of the last ones, with commas between them
+    /// Replace the tags (comma-separated)
     #[arg(long, value_name = "A,B")]
     tags: Option<String>,
-    /// Whether `wallaby list` leaves it out
+    /// Hide the study from `wallaby list`
     #[arg(long, value_name = "BOOL")]
     archived: Option<bool>,
 }

@@ -21,21 +21,21 @@ Example:
   wallaby list
   wallaby list --dir /data/runs --json | jq '.[] | select(.state == \"interrupted\").run'
 
-With --cluster it lists the studies of the cluster. If WALLABY_CLUSTER is set and --dir is not, it
-lists both. A run that is \"interrupted\" was ended from outside; `wallaby resume` continues it.")]
+With --cluster it lists the cluster's studies. If WALLABY_CLUSTER is set and --dir is not, it \
+lists both. An \"interrupted\" run was killed or crashed; continue it with `wallaby resume`.")]
 pub(super) struct ListArgs {
-    /// The folder with the runs [default: runs]
+    /// The folder that holds the runs [default: runs]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Also those that are archived, see `wallaby label`
+    /// Include archived studies, see `wallaby label`
     #[arg(long)]
     all: bool,
-    /// Print a JSON array of objects: run, study, cluster, state, process, why, trials_ended, trials,
-    /// done (from 0 to 1), seconds, best (trial, objective, metric), curve (pairs: so many trials,
-    /// the best of them), label (by, note, tags, archived, trials), priority, slots (that run a unit of
-    /// it), began, last
+    /// Print a JSON array of objects: run, study, cluster, state, process, why, trials_ended,
+    /// trials, done (0 to 1), seconds, best (trial, objective, metric), curve (pairs of trial count
+    /// and best objective), label (by, note, tags, archived, trials), priority, slots (in use),
+    /// began, last
     #[arg(long)]
     json: bool,
 }

@@ -12,22 +12,22 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use wallaby_http::ask;
 
-/// Use a cluster with a token, without its secret
+/// Log in to a cluster with a token instead of its secret
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby login http://10.0.0.1:7780
   wallaby login https://wallaby.example.com < token.txt
 
-Whoever looks after the cluster makes a token with `wallaby user add NAME`. From then on every command \
-that names no cluster means this one, as far as the role of the token allows it. `wallaby logout` ends that.")]
+An administrator creates the token with `wallaby user add NAME`. Until `wallaby logout`, \
+commands that name no cluster use this one, with the permissions of the token's role.")]
 pub(super) struct LoginArgs {
-    /// The address of the pages of a node
+    /// The URL of a node's dashboard
     #[arg(value_name = "ADDRESS")]
     address: String,
 }
 
-/// Forget the token that `wallaby login` has kept
+/// Remove the token saved by `wallaby login`
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  wallaby logout")]
 pub(super) struct LogoutArgs {}

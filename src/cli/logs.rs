@@ -15,7 +15,7 @@ use wallaby_actors::cluster::api_types::StudyPhase;
 /// Between two looks at a log that grows.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// Show what the program of a trial has printed
+/// Show a trial's output
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -23,14 +23,14 @@ Example:
   wallaby logs runs/train-1 3 --follow
   wallaby logs train 3 --cluster my-cluster
 
-Only commands, functions and classes of yours print something; docs/python.md tells of them.")]
+Only your own code produces output, not the built-in models; see docs/programs.md.")]
 pub(super) struct LogsArgs {
     #[command(flatten)]
     path: RunPath,
-    /// The number of the trial
+    /// The trial number
     #[arg(value_name = "TRIAL")]
     trial: u32,
-    /// Go on as long as the run does
+    /// Stream new output until the run ends
     #[arg(long)]
     follow: bool,
 }

@@ -6,14 +6,14 @@ use clap::{Args, CommandFactory};
 use clap_mangen::Man;
 use std::path::PathBuf;
 
-/// Print the manual page, or write a page for each command into a folder
+/// Print the man page, or write one page per command to a folder
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby man | man -l -
   wallaby man --out ~/.local/share/man/man1")]
 pub(super) struct ManArgs {
-    /// The folder for the pages
+    /// The output folder
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }

@@ -17,7 +17,7 @@ const DONE: Duration = Duration::from_secs(60);
 /// How often it looks.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Show who belongs to a cluster and who votes, or change that
+/// Show or change a cluster's members and voters
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -27,8 +27,8 @@ Example:
   wallaby members target 5
   wallaby members remove node3
 
-More than half of the voters must run. A voter that has been gone for 10 minutes (replace_after) is
-replaced by a node that is there; `remove` does that at once."
+The cluster needs a quorum: more than half of the voters. A voter that has been down for 10 \
+minutes (replace_after) is replaced by a live node; `remove` does so immediately."
 )]
 pub(super) struct MembersArgs {
     #[command(subcommand)]
@@ -42,33 +42,33 @@ pub(super) struct MembersArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Change how many nodes vote: 1, 3, 5 or 7
+    /// Set the number of voters: 1, 3, 5 or 7
     #[command(after_help = "Example:\n  wallaby members target 5")]
     Target {
-        /// How many
+        /// The number of voters
         #[arg(value_name = "N")]
         voters: u32,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
-    /// Let a node vote, in the place of another one if need be
+    /// Make a node a voter, replacing another if necessary
     #[command(after_help = "Example:\n  wallaby members promote node4")]
     Promote(Node),
-    /// Let another node vote in the place of this one
+    /// Replace this voter with another node
     #[command(after_help = "Example:\n  wallaby members demote node1")]
     Demote(Node),
-    /// Let a node go for good, also one that is dead
+    /// Remove a node from the cluster, even a dead one
     #[command(after_help = "\
 Example:
   wallaby members remove node3
 
-A node that is there first finishes its units and hands over its data. Started again, it comes back.")]
+A live node first finishes its units and hands over its data. It rejoins if it is restarted.")]
     Remove(Node),
 }
 
 #[derive(Debug, Args)]
 struct Node {
-    /// The node's name, or its number
+    /// The node's name or ID
     #[arg(value_name = "NODE")]
     node: String,
     #[command(flatten)]

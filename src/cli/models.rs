@@ -11,15 +11,16 @@ use std::sync::Arc;
 use wallaby_core::parameter::Parameter;
 use wallaby_train::{Family, Registry};
 
-/// List the models that a study can train, or the parameters of one
+/// List the model families, or the hyperparameters of one
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby models
   wallaby models cnn
 
-`[model] family = \"cnn\"` in a study file chooses one; with `family = [\"linear\", \"mlp\"]` the study finds \
-out which is best. A study without [search.space] searches the parameters that have a range here.")]
+Select one with `[model] family = \"cnn\"` in a study file; `family = [\"linear\", \"mlp\"]` \
+searches over both. Without [search.space], a study searches the hyperparameters that have a \
+range here.")]
 pub(super) struct ModelsArgs {
     /// The family, as in `model.family`
     #[arg(value_name = "FAMILY")]

@@ -14,22 +14,23 @@ use wallaby_train::Registry;
 pub(super) const DIAGNOSTICS: &str = "warn,chitchat::transport=off,openraft=off,ractor=error,ractor_cluster=error,\
     wallaby=info,wallaby_actors=info,wallaby_links=info,wallaby_core=info";
 
-/// Run a node of a cluster
+/// Run a cluster node
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby cluster init my-cluster
   wallaby node --config my-cluster/cluster.toml
 
-A new cluster begins when as many nodes have found each other as are to vote (--voters). After that any
-node joins it, also one that has lost its disk.
+A new cluster bootstraps once --voters nodes have found each other. After that any node can \
+join, including one that has lost its disk.
 
-Ctrl-C ends the node; started again, it continues. It first finishes its units and hands over its vote
-and the data that only it has, for 8 seconds at most. A second Ctrl-C ends it at once. SIGTERM is passed
-on to users' programs immediately, and they get their budget.grace_period.
+Ctrl-C stops the node; it resumes when restarted. It first finishes its units and hands over its \
+vote and any data that only it holds, for at most 8 seconds. A second Ctrl-C stops it \
+immediately. SIGTERM is forwarded to user code immediately, which then gets its \
+budget.grace_period.
 
-Each setting is a key of the configuration file, a variable and a flag. A flag is stronger than a
-variable, and a variable is stronger than the file. The file is not needed if the others say all.")]
+Every setting is a configuration key, an environment variable and a flag. Flags override \
+variables, which override the file. The file is optional if they supply all required settings.")]
 pub(super) struct NodeArgs {
     /// The configuration file [variable: WALLABY_CLUSTER]
     #[arg(long, value_name = "FILE")]

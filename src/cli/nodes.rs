@@ -9,15 +9,15 @@ use crate::table::aligned;
 use clap::Args;
 use wallaby_actors::cluster::api_types::{NodeInfo, Role};
 
-/// Show the nodes of a cluster
+/// List a cluster's nodes
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby nodes --cluster my-cluster
   wallaby nodes --json | jq -r '.[] | select(.role == \"leader\").name'
 
-A node is alive, suspected (it does not answer at the moment), draining (it finishes and leaves),
-full (there is no space for checkpoints) or left.")]
+A node is alive, suspected (not responding), draining (finishing its work before it leaves), \
+full (no disk space for checkpoints) or left.")]
 pub(super) struct NodesArgs {
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use wallaby_data::{ColumnRef, Source, Stated, delimiter_named, is_date_form};
 use wallaby_train::Registry;
 
-/// Predict the target for the rows of a file, with the best model of a run
+/// Predict on new data with a run's best model
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -18,23 +18,23 @@ Example:
   wallaby predict runs/sales-1 --data new.parquet --keep id --out answers.csv
   zcat new.csv.gz | wallaby predict runs/digits-1 --data -
 
-The rows have the columns of the study's data; the target may be missing. The output is CSV.
-For classes it has the columns `class` and `probability_LABEL` for each label, for numbers the
-column `value`. Of a series, each row with enough rows before it has an answer: for the time that
-`data.horizon` says, counted in steps from this row. Rows at the end without a target have none.")]
+The input needs the columns of the study's data; the target is optional. The output is CSV, with \
+the columns `class` and `probability_LABEL` per label for classification, and `value` for \
+regression. For a time series, each row with enough history gets a forecast `data.horizon` steps \
+ahead of it. Trailing rows without a target get none.")]
 pub(super) struct PredictArgs {
     #[command(flatten)]
     path: RunPath,
-    /// The rows: a file in any format, a pattern, a folder, an address, or - for standard input
+    /// The input: a file in any supported format, a glob, a folder, a URL, or - for standard input
     #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
     data: String,
-    /// Put these columns of the rows beside the answers
+    /// Copy these input columns to the output
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     keep: Vec<String>,
-    /// Write the rows as the model sees them, in the safetensors format, instead of answers
+    /// Write the preprocessed model inputs as safetensors instead of predicting
     #[arg(long, value_name = "FILE", conflicts_with_all = ["keep", "out"])]
     rows: Option<PathBuf>,
-    /// The file for the predictions [default: standard output]
+    /// The output file [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]

@@ -8,30 +8,30 @@ use crate::whole_file::write_out;
 use clap::Args;
 use std::path::PathBuf;
 
-/// Write a report of a run: one HTML page for any browser
+/// Write a run's report as a single HTML page
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby report runs/digits-1
   wallaby report runs/digits-1 --out /tmp/digits.html
 
-When a run ends or pauses, it writes this report by itself. While a run is under way, use --out.")]
+A run writes this report automatically when it ends or pauses. While it is running, use --out.")]
 pub(crate) struct ReportArgs {
     #[command(flatten)]
     path: RunPath,
-    /// The file for the report [default: report.html in the run folder]
+    /// The output file [default: report.html in the run folder]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Print a JSON object with all that the figures show
+    /// Print the data behind the plots as a JSON object
     #[arg(long, conflicts_with = "out")]
     pub(super) json: bool,
-    /// Of very many trials and units, only as much as figures can show
+    /// Downsample trials and units to what the plots can show
     #[arg(long, requires = "json")]
     brief: bool,
-    /// The running time in milliseconds whose units are looked at
+    /// Only units in this window of running time, in milliseconds
     #[arg(long, value_name = "FROM-TO", value_parser = window, requires = "brief")]
     time: Option<(u64, u64)>,
-    /// Trials that are told whole, as in 3,17
+    /// Trials to include in full, such as 3,17
     #[arg(long, value_name = "N", value_delimiter = ',', requires = "brief")]
     trials: Vec<u32>,
 }

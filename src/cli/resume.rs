@@ -7,7 +7,7 @@ use crate::run_folder::RunFolder;
 use clap::Args;
 use wallaby_train::Registry;
 
-/// Continue an unfinished run, or a paused study of a cluster
+/// Resume an unfinished run or a paused cluster study
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -16,7 +16,7 @@ Example:
 pub(super) struct ResumeArgs {
     #[command(flatten)]
     path: RunPath,
-    /// How many units run at once [default: what the study file says]
+    /// Number of concurrent units [default: from the study file]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     slots: Option<u32>,
     #[command(flatten)]

@@ -28,7 +28,7 @@ pub(super) struct RetryArgs {
     /// The trials to retry [default: all that failed]
     #[arg(value_name = "TRIAL")]
     trials: Vec<u32>,
-    /// How many units run at once [default: what the study file says]
+    /// Number of concurrent units [default: from the study file]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     slots: Option<u32>,
     #[command(flatten)]

@@ -51,15 +51,15 @@ use wallaby_train::{Registry, canary};
 /// How often the live view looks at what the slots run.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Run a study, or continue an unfinished run of it
+/// Run a study, or resume its unfinished run
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby run examples/digits.toml
   wallaby run examples/digits.toml --set search.policy=asha --set budget.trials=64 --run /tmp/asha
 
-Ctrl-C finishes the running units and pauses the study; a second Ctrl-C ends the program at once.
-The same command then continues the study, also after a crash.")]
+Ctrl-C finishes the running units and pauses the study; a second Ctrl-C exits immediately. Rerun \
+the same command to resume, also after a crash.")]
 pub(super) struct RunArgs {
     /// The study file (TOML, or JSON if it ends in .json), or - for standard input
     #[arg(value_name = "FILE")]
@@ -69,13 +69,13 @@ pub(super) struct RunArgs {
     /// The run folder [default: runs/<study>-<number>]
     #[arg(long, value_name = "DIR")]
     run: Option<PathBuf>,
-    /// The folder of the runs [default: runs]
+    /// The folder that holds the runs [default: runs]
     #[arg(long, value_name = "DIR", conflicts_with = "run")]
     dir: Option<PathBuf>,
-    /// Start another run even if there is an unfinished one
+    /// Start a new run even if an unfinished one exists
     #[arg(long)]
     new: bool,
-    /// Show the study in a browser while it runs
+    /// Open the dashboard in a browser while the study runs
     #[arg(long)]
     open: bool,
     #[command(flatten)]

@@ -14,7 +14,7 @@ use wallaby_core::spec::is_name;
 /// A run folder, or a study of a cluster.
 #[derive(Debug, Clone, Args)]
 pub(super) struct RunPath {
-    /// The run folder, for example runs/digits-1, or the name of a study of a cluster
+    /// A run folder, such as runs/digits-1, or the name of a cluster study
     #[arg(value_name = "RUN")]
     pub(super) run: PathBuf,
     #[command(flatten)]

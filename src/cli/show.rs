@@ -7,7 +7,7 @@ use crate::json;
 use crate::recorded::Recorded;
 use clap::Args;
 
-/// Show one run: its study, state, data, best result, times and sizes
+/// Summarise a run: study, state, data, best result, timings and disk usage
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:

@@ -7,14 +7,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 use wallaby_core::simulation::{self, Failed, Trace, retrace};
 
-/// Run Wallaby's own decisions through simulated clusters with kills, cuts, delays and losses
+/// Test Wallaby's logic in simulated clusters with crashes and network faults
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby simulate --seeds 1000
   wallaby simulate --seeds 1 --first-seed 42")]
 pub(super) struct SimulateArgs {
-    /// How many clusters to simulate, one a seed
+    /// Number of clusters to simulate, one per seed
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// The first seed

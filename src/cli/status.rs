@@ -13,7 +13,7 @@ use clap::Args;
 use wallaby_actors::cluster::api_types::{RunningInfo, StudyInfo, StudyPhase, WantedPhase};
 use wallaby_core::ids::Moment;
 
-/// Show the studies of a cluster, or one of them
+/// Show the status of a cluster's studies, or of one
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -21,14 +21,14 @@ Example:
   wallaby status digits --json | jq .trials_done
   wallaby status --units
 
-A study that gets no further says what it waits for, and what would help.")]
+A blocked study shows what it is waiting for and how to unblock it.")]
 pub(super) struct StatusArgs {
     /// Show only this study, in detail
     #[arg(value_name = "STUDY")]
     study: Option<String>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Show the units that run now, and where
+    /// Show the running units and their nodes
     #[arg(long)]
     units: bool,
     /// Print a JSON array of objects, or one object: name, phase, cause, causes, trials_done, best and

@@ -9,7 +9,7 @@ use crate::run_folder::RunFolder;
 use clap::Args;
 use wallaby_core::engine::Event;
 
-/// Pause a study, after its running units
+/// Pause a study once its running units finish
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -44,14 +44,14 @@ fn tell(path: &RunPath, steer: Steer, event: Event) -> Result<String, Error> {
     }
 }
 
-/// End a study that runs; its results stay
+/// Cancel a running study, keeping its results
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby cancel runs/digits-1
   wallaby cancel digits --cluster my-cluster
 
-A cancelled study cannot continue. To continue later, use `wallaby pause`.")]
+A cancelled study cannot be resumed. To continue later, use `wallaby pause` instead.")]
 pub(super) struct CancelArgs {
     #[command(flatten)]
     path: RunPath,
@@ -63,7 +63,7 @@ pub(super) fn cancel(args: &CancelArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-/// Change a study's share of the slots of a cluster
+/// Set a study's share of a cluster's slots
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -88,14 +88,14 @@ pub(super) fn priority(args: &PriorityArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-/// Remove a node from a cluster, after its running units
+/// Remove a node from a cluster once its running units finish
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby drain node3 --cluster my-cluster
 
-The node hands over its data before it leaves. The command returns at once; `wallaby nodes` shows
-the progress.")]
+The node hands over its data before it leaves. The command returns immediately; `wallaby nodes` \
+shows the progress.")]
 pub(super) struct DrainArgs {
     /// The node
     #[arg(value_name = "NODE")]

@@ -29,7 +29,7 @@ const STARTING: Duration = Duration::from_secs(3);
 /// Between two looks whether they do.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Give a study and its data to a cluster
+/// Submit a study and its data to a cluster
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -37,20 +37,20 @@ Example:
   wallaby submit examples/digits.toml --name digits-2 --priority 40 --set budget.trials=64
   wallaby submit examples/digits.toml --name digits-3 --data-of digits --set search.sampler=tpe
 
-To repeat the command is harmless: the cluster does not take the same study twice. Slots and devices
-are those of the nodes, not those of the study file.")]
+The command is idempotent: the cluster does not create the same study twice. Slots and devices \
+come from the nodes' configuration, not from the study file.")]
 pub(super) struct SubmitArgs {
     /// The study file (TOML, or JSON if it ends in .json), or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The name of the study in the cluster [default: the name in the file]
+    /// The study's name in the cluster [default: the name in the file]
     #[arg(long, value_name = "STUDY", value_parser = study_name)]
     name: Option<String>,
     /// From 1 to 100: studies share the slots in proportion to their priorities [default: 10]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     priority: Option<u32>,
-    /// Use the data of this study of the cluster instead of reading it again; the section `data` must be
-    /// the same
+    /// Reuse the data of this cluster study instead of reading it again; the `data` sections must
+    /// match
     #[arg(long, value_name = "STUDY")]
     data_of: Option<String>,
     #[command(flatten)]

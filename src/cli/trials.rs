@@ -12,7 +12,7 @@ use wallaby_core::policy::Population;
 use wallaby_core::spec::Spec;
 use wallaby_data::METRICS;
 
-/// Show the trials of a run; sort them or choose some of them
+/// List, sort and filter a run's trials
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -21,25 +21,25 @@ Example:
   wallaby trials runs/digits-1 --where 'accuracy > 0.95' --where optimizer=adam
   wallaby trials runs/digits-1 --pareto
 
-It shows the metrics that the study is about and the parameters that it searches. --where, --sort and \
---json know all columns of trials.csv; they are compared by =, !=, <, <=, > or >=. Also of a run that \
-is under way.")]
+The table shows the study's metrics and searched hyperparameters. --where, --sort and --json \
+cover all columns of trials.csv. The operators are =, !=, <, <=, > and >=. The run may still be \
+in progress.")]
 pub(crate) struct TrialsArgs {
     #[command(flatten)]
     path: RunPath,
-    /// Sort by this column, smallest first [default: the best trial first]
+    /// Sort by this column, ascending [default: best trial first]
     #[arg(long, value_name = "COLUMN")]
     sort: Option<String>,
-    /// Sort the largest first
+    /// Sort in descending order
     #[arg(long, requires = "sort")]
     descending: bool,
-    /// Only trials like that, as in accuracy>0.95 or end=completed; of several all must hold
+    /// Filter, such as accuracy>0.95 or end=completed; if repeated, all must hold
     #[arg(long = "where", value_name = "COMPARISON")]
     comparisons: Vec<String>,
-    /// Only the trials that no other one beats in all objectives
+    /// Only trials on the Pareto front
     #[arg(long)]
     pareto: bool,
-    /// Print a JSON array of objects with a field for each column
+    /// Print a JSON array of objects with one field per column
     #[arg(long)]
     json: bool,
     /// Print all columns as CSV

@@ -9,7 +9,7 @@ use clap::Args;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Show studies in a browser as they go on, and steer them there
+/// Open the dashboard to monitor and control studies
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -17,21 +17,21 @@ Example:
   wallaby ui runs/digits-1
   wallaby ui --cluster my-cluster --no-open
 
-Only this computer can reach the page, and only with the address that is printed. Ctrl-C ends the page, \
-not the studies.")]
+The dashboard is reachable only from this machine, and only through the printed URL. Ctrl-C \
+stops the dashboard, not the studies.")]
 pub(super) struct UiArgs {
-    /// The run that is shown first [default: a list of all]
+    /// The run to open [default: the list of all runs]
     #[arg(value_name = "RUN")]
     run: Option<PathBuf>,
-    /// The folder with the runs [default: that of RUN, else runs]
+    /// The folder that holds the runs [default: that of RUN, else runs]
     #[arg(long, value_name = "DIR", conflicts_with = "run")]
     dir: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The port; 0 is any that is free
+    /// The port; 0 picks a free one
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     port: u16,
-    /// Print the address only
+    /// Print the URL without opening a browser
     #[arg(long)]
     no_open: bool,
 }

@@ -15,7 +15,7 @@ use wallaby_core::ids::{Digest, Moment};
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
-/// Let people use a cluster from a browser, without its secret
+/// Manage a cluster's users and their access tokens
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -23,7 +23,8 @@ Example:
   wallaby user list
   wallaby user remove ann
 
-Nodes have pages for them if `node.web` in their configuration names an address.")]
+Users log in with a token instead of the cluster's secret. A node serves them the dashboard and \
+REST API if `node.web` is set.")]
 pub(super) struct UserCommand {
     #[command(subcommand)]
     action: Action,
@@ -31,23 +32,23 @@ pub(super) struct UserCommand {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Add somebody, or give them another token, and print it
+    /// Add a user, or replace their token, and print the token
     #[command(after_help = "Example:\n  wallaby user add ann --role viewer")]
     Add {
-        /// The name, for the diary
+        /// The user name, as shown in the event log
         #[arg(value_name = "NAME")]
         name: String,
-        /// What they may do
+        /// The user's role
         #[arg(long, value_enum, default_value_t = Role::User)]
         role: Role,
-        /// The token ends after so many days
+        /// Days until the token expires
         #[arg(long, value_name = "N", default_value_t = 365)]
         #[arg(value_parser = clap::value_parser!(u64).range(1..=36500))]
         days: u64,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
-    /// Show who there is
+    /// List the users
     #[command(after_help = "Example:\n  wallaby user list --json")]
     List {
         #[command(flatten)]
@@ -56,10 +57,10 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
-    /// Remove somebody: their token is good for nothing any more
+    /// Remove a user and revoke their token
     #[command(after_help = "Example:\n  wallaby user remove ann")]
     Remove {
-        /// The name
+        /// The user name
         #[arg(value_name = "NAME")]
         name: String,
         #[command(flatten)]
@@ -69,11 +70,11 @@ enum Action {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Role {
-    /// See everything
+    /// Read-only access
     Viewer,
-    /// Also steer studies
+    /// Also submit and control studies
     User,
-    /// Also steer the cluster
+    /// Also administer the cluster
     Admin,
 }
 

@@ -8,7 +8,7 @@ use clap::Args;
 use wallaby_core::ids::TrialId;
 use wallaby_train::Registry;
 
-/// Make all decisions again, train trials again, and compare every bit
+/// Replay a run's decisions and retrain its trials to check bitwise reproducibility
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:

@@ -10,22 +10,22 @@ use std::time::Duration;
 use wallaby_core::record::Pause;
 use wallaby_core::study::Phase;
 
-/// Wait until a study of a cluster ends
+/// Wait for a cluster study to end
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby submit examples/digits.toml && wallaby wait digits && wallaby fetch digits runs/digits
 
 Exit codes:
-  0   the study has ended        12  somebody has paused it
-  9   no trial has a result      13  the cluster did not answer for a minute
-  7   it lacks data              15  the time limit is reached
-  8   it lacks disk space        16  it was cancelled")]
+  0   the study finished         12  it was paused
+  9   no trial has a result      13  the cluster did not respond for a minute
+  7   data is missing            15  the timeout expired
+  8   out of disk space          16  it was cancelled")]
 pub(super) struct WaitArgs {
     /// The study
     #[arg(value_name = "STUDY")]
     study: String,
-    /// How many seconds to wait at most [default: no limit]
+    /// Timeout in seconds [default: no limit]
     #[arg(long, value_name = "S")]
     timeout: Option<u64>,
     #[command(flatten)]

@@ -14,15 +14,15 @@ use std::sync::Arc;
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
 
-/// Show the progress of a study in a cluster, as `wallaby run` does
+/// Show a cluster study's live progress, as `wallaby run` does
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby watch digits --cluster my-cluster
   wallaby watch digits --json | jq -c 'select(.event == \"trial_ended\")'
 
-Ctrl-C ends this command, not the study. When the study ends, the command ends too: with exit code
-0, with 9 if no trial has a result, or with 16 if the study was cancelled.")]
+Ctrl-C stops watching, not the study. The command exits when the study ends: with code 0, with 9 \
+if no trial has a result, or with 16 if the study was cancelled.")]
 pub(super) struct WatchArgs {
     /// The study
     #[arg(value_name = "STUDY")]

@@ -17,31 +17,31 @@ use wallaby_train::{Registry, exported};
 /// How often a trial that goes on may replace a checkpoint before that was read.
 const LOOKS_MAX: usize = 10;
 
-/// Write the weights of any trial, as they were at its best epoch
+/// Export a trial's weights at its best epoch
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby weights runs/digits-1 3 --out trial-3.safetensors
   wallaby weights digits 3 --cluster my-cluster > trial-3.safetensors
 
-Weights that are not stored any more are trained again, to the same bits. Those of trees are a
-file for XGBoost. Those of the best trial are in the folder `best` of its run.")]
+Weights that are no longer stored are reproduced bit for bit by retraining. Trees are written as \
+an XGBoost model file. The best trial's weights are also in the run's `best` folder.")]
 pub(super) struct WeightsArgs {
     #[command(flatten)]
     path: RunPath,
-    /// The number of the trial
+    /// The trial number
     #[arg(value_name = "TRIAL")]
     trial: u32,
-    /// The file for the weights [default: standard output]
+    /// The output file [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// For a command or function: write the files of its $WALLABY_FOLDER into this folder
+    /// For a command or function: copy the files of its $WALLABY_FOLDER to this folder
     #[arg(long, value_name = "DIR", conflicts_with = "out")]
     files: Option<PathBuf>,
-    /// Do not train again
+    /// Use stored weights only; do not retrain
     #[arg(long)]
     stored: bool,
-    /// The weights of its newest checkpoint, not those of its best epoch; implies --stored
+    /// Use the latest checkpoint instead of the best epoch; implies --stored
     #[arg(long)]
     last: bool,
 }

@@ -8,7 +8,7 @@ use wallaby_core::value::{Config, Value};
 use wallaby_train::conformance::check_worker;
 use wallaby_train::program::quoted;
 
-/// Help with a program of yours that trains models
+/// Tools for developing your own worker
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -23,21 +23,21 @@ enum What {
     Check(CheckArgs),
 }
 
-/// Check that a program does units as `model.worker` in a study file asks for
+/// Check that a program implements the worker protocol of `model.worker`
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby worker check -- ./my-worker --fast
   wallaby worker check --set width=32 -- python3 worker.py
 
-The program gets small tables of classes and of values. Equal units must give equal states, also in \
-different processes; the loss must fall; the program must tell how far it is. docs/worker.md describes \
-what it is told and what it answers.")]
+The worker is given small classification and regression datasets. Identical units must produce \
+identical states, even across processes; the loss must decrease; and the worker must report \
+progress. docs/worker.md describes the protocol.")]
 struct CheckArgs {
-    /// A parameter that the program expects, such as width=32
+    /// A hyperparameter that the worker expects, such as width=32
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = key_and_value)]
     set: Vec<String>,
-    /// The command, as a shell takes it
+    /// The shell command that starts the worker
     #[arg(value_name = "COMMAND", required = true, last = true)]
     command: Vec<String>,
 }

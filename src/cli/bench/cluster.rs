@@ -26,45 +26,45 @@ const EVERY: Duration = Duration::from_millis(25);
 /// The timeout of any single wait.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Detection, recovery, throughput and memory of three real nodes on this machine
+/// Measure failure detection, recovery, throughput and memory on three local nodes
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby bench cluster
   wallaby bench cluster --json --full
 
-Starts three nodes of one slot in a folder beside the runs, which is removed at the end, as the
-nodes are ended, also on Ctrl-C. Takes about four minutes, with --full about ten. Times are taken
-by this process, which looks every 25 ms. Where it says median and max, it is done five times.
+Starts three single-slot nodes in a temporary folder beside the runs. The nodes are stopped and the
+folder is removed at the end, also on Ctrl-C. Takes about four minutes, or ten with --full. This
+process measures times by polling every 25 ms. Medians and maxima are over five repetitions.
 
-  kill -9, loss recorded    from kill -9 of a node that runs a unit to the record that this unit was
-                            lost, as the leader gives it out
-  kill -9, not alive        from the same to another node's calling it anything but alive
-  SIGSTOP, ...              the same for a node that stands still but keeps its connections
-  ..., lost unit runs again from the record of the loss to the start of the try that counts;
-                            longer if the trial's newest checkpoint went with the node
+  kill -9, loss recorded    from kill -9 of a node running a unit until the leader publishes the
+                            record of the unit's loss
+  kill -9, not alive        from the same kill until another node stops reporting it as alive
+  SIGSTOP, ...              the same for a frozen node that keeps its connections open
+  ..., lost unit runs again from the record of the loss to the start of the successful attempt;
+                            longer if the trial's latest checkpoint was lost with the node
   new leader                from kill -9 of the leader to the first record of the next term
-  units committed           units of a model of 58 weights on three slots, each committed by a
-                            majority; validations count
-  ..., 10,000 trials        the same with 10,000 trials under way at once
-  idle slots                1 - time of units / (slots x time); checkpoints of 10 MB, units of 1 s
-  slots waiting             the part of the slots' time from a unit's assignment to its record
-                            that it did not run: dispatch, hop, commit; same study
-  put N MB, hop N MB        a blob brought to a node, and fetched from it by this process over
-                            the same paths as a checkpoint: TLS, BLAKE3, durable; median
-  ... while training        the same while all slots compute
-  memory                    resident: of each node after a study of a few trials and hundreds of
-                            MB of blobs, and of the leader with 10,000 trials under way
-  false deaths (--full)     times that a node was called anything but alive by any node in five
-                            minutes in which a busy thread for every core ran beside it
+  units committed           units of a 58-weight model on three slots, each committed by a
+                            quorum; includes validations
+  ..., 10,000 trials        the same with 10,000 concurrent trials
+  idle slots                1 - unit time / (slots x time); 10 MB checkpoints, 1 s units
+  slots waiting             fraction of slot time between a unit's assignment and its record
+                            not spent running it: dispatch, hop, commit; same study
+  put N MB, hop N MB        a blob uploaded to a node and downloaded by this process, on the
+                            same path as a checkpoint: TLS, BLAKE3, durable; median
+  ... while training        the same while all slots are busy
+  memory                    resident memory of each node after a study with a few trials and
+                            hundreds of MB of blobs, and of the leader with 10,000 running trials
+  false deaths (--full)     times any node reported another as not alive during five minutes
+                            with a busy thread on every core
 
-A value that could not be taken is shown as -. If the measurement fails, what was measured before is
-shown all the same, and the exit code is not 0.")]
+A value that could not be measured is shown as -. If the benchmark fails, the results so far are
+still printed, and the exit code is non-zero.")]
 pub(super) struct ClusterBenchArgs {
-    /// As a JSON array of {name, value, unit, goal, met}; goals are upper bounds
+    /// Print a JSON array of {name, value, unit, goal, met}; goals are upper bounds
     #[arg(long)]
     json: bool,
-    /// Also five minutes with all cores saturated, and blobs of 1,000 MB
+    /// Add five minutes with all cores saturated, and 1,000 MB blobs
     #[arg(long)]
     full: bool,
 }

@@ -11,22 +11,23 @@ use serde_json::{Value as Json, json};
 
 const UNIT_MILLIS: [u64; 3] = [10, 100, 1000];
 
-/// Time from a unit's end to the next unit's start on a slot, on the real actors
+/// Measure dispatch latency: the time between consecutive units on a slot
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby bench dispatch --slots 4
 
-Trainers wait instead of computing; everything else is real: planner, messages, checkpoints on
-disk, the durable journal. The slot is counted idle from the end of its first unit to its last.")]
+Trainers sleep instead of computing; everything else is real: planner, messages, checkpoints on \
+disk, the durable journal. A slot's idle time is counted from the end of its first unit to its \
+last.")]
 pub(super) struct DispatchArgs {
     /// Number of slots
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=256))]
     slots: u32,
-    /// Milliseconds of a unit; may be given several times [default: 10, 100, 1000]
+    /// Unit duration in milliseconds; may be repeated [default: 10, 100, 1000]
     #[arg(long = "unit", value_name = "MILLIS", value_parser = clap::value_parser!(u64).range(1..=60_000))]
     units: Vec<u64>,
-    /// As a JSON array of {unit_ms, p50_ms, p99_ms, idle}
+    /// Print a JSON array of {unit_ms, p50_ms, p99_ms, idle}
     #[arg(long)]
     json: bool,
 }

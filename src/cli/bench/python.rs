@@ -7,19 +7,19 @@ use std::process::Command;
 
 const SCRIPT: &str = include_str!("../../../benches/peers/programs.py");
 
-/// Measure what it costs to train a network in PyTorch in a study, beside a plain loop
+/// Measure the overhead of training a PyTorch model in a study, against a plain loop
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby bench python
 
-It needs PyTorch for the `python3` that is found first, or for the interpreter that WALLABY_PYTHON names. If \
-Ray Tune is installed there, it is measured too.")]
+Requires PyTorch in the first `python3` on PATH, or in the interpreter set by WALLABY_PYTHON. \
+Ray Tune is measured too if it is installed there.")]
 pub(super) struct PythonArgs {
-    /// Epochs of the network
+    /// Training epochs
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     epochs: u32,
-    /// Measure so many times; the least time counts
+    /// Repetitions; the fastest counts
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
     /// Print a JSON object: cpu_seconds, ratio, unit_seconds, second_worker_mb

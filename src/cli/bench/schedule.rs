@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use std::time::{Duration, Instant};
 use wallaby_core::cluster::scale::{Case, World};
 
-/// Time the leader's decisions in a simulated cluster without faults
+/// Time the leader's scheduling decisions in a simulated, fault-free cluster
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
@@ -16,35 +16,37 @@ Example:
   wallaby bench schedule --nodes 4 --trials 100000 --under-way 10000
   wallaby bench schedule --draws 30
 
-With --draws, costs are equal, or trials differ up to sixfold (models), or nodes up to twofold (nodes);
-5 epochs, 3 % jitter. `cerebro` is random order with a barrier after each epoch and free validation.")]
+With --draws, unit costs are equal, or differ up to sixfold between trials (models), or up to \
+twofold between nodes (nodes); 5 epochs, 3 % jitter. `cerebro` is random order with a barrier \
+after each epoch and free validation.")]
 pub(super) struct ScheduleArgs {
-    /// 1,000 nodes and 100,000 trials, unless it is said otherwise, in place of 10 and 1,000
+    /// Default to 1,000 nodes and 100,000 trials instead of 10 and 1,000
     #[arg(long)]
     scale: bool,
-    /// Nodes of the cluster
+    /// Number of nodes
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     nodes: Option<u32>,
-    /// Slots of each node
+    /// Slots per node
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     slots: u32,
-    /// Trials of its study
+    /// Number of trials
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     trials: Option<u32>,
-    /// How many of them are under way at once [default: twice as many as slots]
+    /// Number of concurrent trials [default: twice the slots]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     under_way: Option<u32>,
-    /// Partitions of the data, each on one node in so many
+    /// Number of data partitions; each is on 1/N of the nodes, at least two
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     partitions: u32,
-    /// End after so many units
+    /// Stop after this many units
     #[arg(long, value_name = "N", default_value_t = u64::MAX, hide_default_value = true)]
     units: u64,
-    /// Measure the makespan instead, over its lower bound max(busiest slot, longest trial), in N draws
+    /// Instead, measure the makespan relative to its lower bound, max(busiest slot, longest trial),
+    /// over N random draws
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000))]
     #[arg(conflicts_with_all = ["scale", "nodes", "slots", "trials", "under_way", "partitions", "units"])]
     draws: Option<u64>,
-    /// As JSON
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }

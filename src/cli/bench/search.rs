@@ -37,16 +37,17 @@ const POLICIES: [Named<PolicyKind>; 5] = [
 /// After so many trials a proposal is timed.
 const TIMED: [u32; 3] = [100, 1_000, 10_000];
 
-/// Measure how close samplers and policies come to the best, where the best is known
+/// Measure the regret of samplers and policies on problems with a known optimum
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The regret says how far the best trial is from the best there is. On functions it is the difference. On \
-tables and learning curves it is normalised: 0 is the best configuration of the table, 1 one that half of \
-them are better than.
+Regret is the gap between the best trial and the optimum. On test functions it is the \
+difference. On tables and learning curves it is normalised: 0 is the optimum, 1 the median \
+configuration.
 
-The tables are tabular benchmarks (hpolib-*, hpobench-*, nasbench201-*) and learning curves of TaskSet \
-(taskset-*), one text file each, packed with gzip. On the curves a study with a policy runs on one node, \
-in virtual time. Population based training is left out: no table tells what comes of changed settings.
+The tables are tabular benchmarks (hpolib-*, hpobench-*, nasbench201-*) and TaskSet learning \
+curves (taskset-*), one gzipped text file each. On curves, a study with a policy runs on one node \
+in virtual time. Population-based training is excluded: no table covers hyperparameters that \
+change during training.
 
 Example:
   wallaby bench search
@@ -54,43 +55,43 @@ Example:
   wallaby bench search --tables DIR --policy halving --policy asha
   wallaby bench search --time")]
 pub(super) struct SearchArgs {
-    /// A sampler to measure; may be given several times [default: random, tpe, gp; on curves sobol]
+    /// A sampler to measure; may be repeated [default: random, tpe, gp; on curves sobol]
     #[arg(long, value_name = "NAME", value_parser = one_of(&SAMPLERS))]
     sampler: Vec<Named<SamplerKind>>,
-    /// Only problems whose name has this in it; may be given several times
+    /// Only problems whose name contains this; may be repeated
     #[arg(long, value_name = "NAME")]
     problem: Vec<String>,
-    /// A folder with tables of measured results and with learning curves
+    /// A folder of tabular benchmarks and learning curves
     #[arg(long, value_name = "DIR")]
     tables: Option<PathBuf>,
-    /// Trials of each search
+    /// Trials per search
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     trials: u32,
-    /// Searches on each problem, one a seed
+    /// Searches per problem, one per seed
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     seeds: u32,
-    /// Trials that are proposed before the first of them has a result
+    /// Concurrent trials: how many are sampled before the first has a result
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     under_way: u32,
-    /// Measure this policy, on learning curves alone; may be given several times [default: all]
+    /// A policy to measure, on learning curves only; may be repeated [default: all]
     #[arg(long, value_name = "NAME", value_parser = one_of(&POLICIES), requires = "tables")]
     policy: Vec<Named<PolicyKind>>,
-    /// On learning curves: slots that train at once
+    /// On learning curves: number of slots
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     slots: u32,
-    /// On learning curves: epochs of a study, of all its trials together
+    /// On learning curves: a study's epoch budget, summed over its trials
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     epochs: u32,
-    /// On learning curves: the newest trials that a proposal does not rest on
+    /// On learning curves: how many of the latest trials the sampler ignores
     #[arg(long, value_name = "N", default_value_t = LAG, value_parser = clap::value_parser!(u32).range(0..=100_000))]
     lag: u32,
-    /// On learning curves: the slowest trials take so many times as long as the fastest
+    /// On learning curves: ratio of the slowest trials' duration to the fastest
     #[arg(long, value_name = "X", default_value_t = 1.0, value_parser = unevenness)]
     unevenness: f64,
-    /// Measure only the time of a suggestion after 100, 1,000 and 10,000 trials
+    /// Only measure the sampling time after 100, 1,000 and 10,000 trials
     #[arg(long, conflicts_with_all = ["problem", "tables", "policy"])]
     time: bool,
-    /// As JSON
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }

@@ -14,28 +14,28 @@ use wallaby_core::value::{Config, Value};
 use wallaby_data::{Category, ImageSize, Partition, Problem, Width};
 use wallaby_train::{DeviceKind, Devices, Progress, Registry, Unit, UnitError, synthetic};
 
-/// Time the training of four networks: perceptrons, a small and a usual one, one for images, one for tables
+/// Measure the training throughput of four networks: two MLPs, a CNN and a tabular model
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
   wallaby bench train
   wallaby bench train --device auto --slots 1
 
-The data is made up. mlp is 784-256-128-10 and cnn 32-64-128 on images of 28 × 28, table has 13 numbers \
-and 26 categories of 1,000 classes, each of which becomes 16 numbers, before 256-128-1, small is 64-32-10. \
-Each slot trains a network of its own, with adam in batches of 128 rows, 32 for the small one. \
-benches/peers/train.py shows PyTorch beside it.")]
+The data is synthetic. mlp is 784-256-128-10; small is 64-32-10; cnn is 32-64-128 on 28 × 28 \
+images; table is 256-128-1 on 13 numeric and 26 categorical features, each with 1,000 categories \
+and a 16-dimensional embedding. Each slot trains its own network with adam and batch size 128 \
+(32 for small). benches/peers/train.py compares with PyTorch.")]
 pub(super) struct TrainArgs {
-    /// Only this one: mlp, cnn, table or small
+    /// Only this network: mlp, cnn, table or small
     #[arg(long, value_name = "NAME", value_parser = ["mlp", "cnn", "table", "small"])]
     model: Option<String>,
-    /// How many networks train at once, each on its own slot
+    /// Numbers of networks to train concurrently, one per slot
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_values_t = [1, 2], value_parser = clap::value_parser!(u32).range(1..=1024))]
     slots: Vec<u32>,
-    /// What computes: auto, cpu, wgpu or cuda
+    /// The device: auto, cpu, wgpu or cuda
     #[arg(long, value_name = "DEVICE", default_value = "cpu", value_parser = device)]
     device: Wanted,
-    /// For how long each of them trains at least, in seconds
+    /// Minimum training time of each, in seconds
     #[arg(long, value_name = "S", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
     /// Print a JSON array of objects: model, slots, samples_per_cpu_second, samples_per_second
