@@ -10,39 +10,39 @@ use wallaby_actors::cluster::api_types::RunningInfo;
 use wallaby_core::cluster::label::Label;
 use wallaby_core::cluster::user::Rights;
 
-/// A study in a list. What cannot be read of it is null.
+/// A study in a list. Fields that cannot be read are null.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct ListedStudy {
-    /// Its run folder, or its name in the cluster. The last part of this names it in addresses.
+    /// Its run folder, or its name in the cluster. The last component identifies it in URLs.
     pub(crate) run: String,
     /// The name in its study file.
     pub(crate) study: String,
-    /// Whether it is a study of the cluster.
+    /// Whether it is a cluster study.
     pub(crate) cluster: bool,
     /// `running`, `paused`, `interrupted`, `ended` or `unreadable`.
     pub(crate) state: &'static str,
-    /// The process that runs it on this computer.
+    /// The ID of the local process that runs it.
     pub(crate) process: Option<u32>,
-    /// Why it gets no further.
+    /// Why it is not making progress.
     pub(crate) why: Option<String>,
     pub(crate) trials_ended: Option<u64>,
-    /// How many trials there will be at most.
+    /// The maximum number of trials.
     pub(crate) trials: Option<u64>,
-    /// How much of it is done, from 0 to 1.
+    /// Progress, from 0 to 1.
     pub(crate) done: Option<f64>,
-    /// For how long it has run.
+    /// Its running time.
     pub(crate) seconds: Option<f64>,
     pub(crate) best: Option<ListedBest>,
-    /// Pairs of a number of trials and the best objective of so many.
+    /// The optimisation history: pairs of trial count and best objective so far.
     pub(crate) curve: Option<Vec<(u32, f64)>>,
     pub(crate) label: Label,
-    /// Its share of the slots of the cluster is proportional to this.
+    /// Its share of the cluster's slots is proportional to this.
     pub(crate) priority: Option<u32>,
-    /// How many slots of the cluster run a unit of it.
+    /// The number of cluster slots that it is using.
     pub(crate) slots: Option<u32>,
-    /// When it began (RFC 3339).
+    /// Start time (RFC 3339).
     pub(crate) began: Option<String>,
-    /// When something was recorded last (RFC 3339).
+    /// Time of the latest record (RFC 3339).
     pub(crate) last: Option<String>,
 }
 
@@ -65,19 +65,19 @@ pub(crate) struct Study {
     pub(crate) fingerprint: String,
     /// `running`, `paused`, `interrupted` or `ended`.
     pub(crate) state: &'static str,
-    /// The process that runs it on this computer.
+    /// The ID of the local process that runs it.
     pub(crate) process: Option<u32>,
-    /// Why it gets no further.
+    /// Why it is not making progress.
     pub(crate) why: Option<String>,
-    /// How much of it is done, from 0 to 1.
+    /// Progress, from 0 to 1.
     pub(crate) done: f64,
-    /// How many units are done.
+    /// The number of completed units.
     pub(crate) units: u64,
-    /// How many trials there will be at most.
+    /// The maximum number of trials.
     pub(crate) trials: u64,
-    /// How many epochs a trial has at most.
+    /// The maximum number of epochs per trial.
     pub(crate) epochs: u32,
-    /// How many trials have ended in each way.
+    /// The number of finished trials by outcome.
     pub(crate) trials_by_end: BTreeMap<&'static str, u64>,
     /// The size of the grid, if it is a grid search.
     pub(crate) grid_points: Option<u64>,
@@ -88,19 +88,19 @@ pub(crate) struct Study {
     /// Recorded epochs that were trained again after a restart or a rollback.
     pub(crate) repeated_epochs: u64,
     pub(crate) best: Option<BestTrial>,
-    /// How much each parameter matters, from 0 to 1; null while there are too few results.
+    /// Hyperparameter importance, from 0 to 1; null while there are too few results.
     pub(crate) importance: Option<BTreeMap<String, f64>>,
     pub(crate) data: Data,
     /// Its study file.
     pub(crate) document: Json,
     pub(crate) label: Label,
-    /// Its share of the slots of the cluster is proportional to this; null for a run folder.
+    /// Its share of the cluster's slots is proportional to this; null for a local run.
     pub(crate) priority: Option<u32>,
-    /// When it began (RFC 3339).
+    /// Start time (RFC 3339).
     pub(crate) began: String,
-    /// When something was recorded last (RFC 3339).
+    /// Time of the latest record (RFC 3339).
     pub(crate) last: String,
-    /// For how long it has run.
+    /// Its running time.
     pub(crate) seconds: f64,
     pub(crate) sizes: Option<Sizes>,
 }
@@ -108,21 +108,21 @@ pub(crate) struct Study {
 /// The data of a study.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Data {
-    /// How many rows are trained on.
+    /// The number of training rows.
     pub(crate) rows: u64,
     pub(crate) partitions: usize,
     pub(crate) validation_rows: u64,
-    /// The inputs of a model, its target and its task.
+    /// The model's inputs, target and task.
     pub(crate) problem: Json,
 }
 
-/// What a run folder takes of its disk, in bytes.
+/// Disk usage of a run folder, in bytes.
 #[derive(Clone, Copy, Serialize, JsonSchema)]
 pub(crate) struct Sizes {
     pub(crate) journal: u64,
     /// Partitions and checkpoints.
     pub(crate) blobs: u64,
-    /// How many of these there are.
+    /// The number of blobs.
     pub(crate) blob_count: u64,
     pub(crate) whole: u64,
 }
@@ -138,17 +138,17 @@ pub(crate) struct BestTrial {
     pub(crate) metric: String,
     /// `maximize` or `minimize`.
     pub(crate) direction: String,
-    /// All metrics on the validation rows; null for one that is no number.
+    /// All validation metrics; a value that is not finite is null.
     #[schemars(with = "Option<BTreeMap<String, Option<f64>>>")]
     pub(crate) metrics: Option<BTreeMap<String, f64>>,
-    /// The result on the test rows, if there is one.
+    /// The result on the test set, if any.
     pub(crate) test: Option<Json>,
-    /// The kind of its model.
+    /// Its model family.
     pub(crate) family: Option<String>,
-    /// The value of each parameter.
+    /// Its hyperparameters.
     #[schemars(with = "Map<String, Json>")]
     pub(crate) config: Json,
-    /// The file of its weights, on this computer.
+    /// The local path of its weights file.
     pub(crate) weights: Option<String>,
     /// The hash of that file.
     pub(crate) weights_blake3: Option<String>,
@@ -156,7 +156,7 @@ pub(crate) struct BestTrial {
     pub(crate) state_blake3: String,
 }
 
-/// How a trial has ended, to compare runs.
+/// A trial's final state, for comparing runs.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct TrialHash {
     pub(crate) trial: u32,
@@ -165,27 +165,27 @@ pub(crate) struct TrialHash {
     pub(crate) state: Option<String>,
 }
 
-/// What is understood of a study file. Of data that is not read there is only `source`.
+/// How a study file is interpreted. Data that is not read is described only by `source`.
 #[derive(Default, Serialize, JsonSchema)]
 pub(crate) struct Checked {
     /// The source files that the study would be tied to.
     pub(crate) code: Vec<String>,
-    /// Where the data comes from, in words.
+    /// A description of the data source.
     pub(crate) source: String,
     pub(crate) columns: Vec<Column>,
     /// The first rows, as they are in the file.
     pub(crate) first: Vec<Vec<String>>,
-    /// The column that is to be learnt.
+    /// The target column.
     pub(crate) target: Option<String>,
-    /// The task, in words.
+    /// A description of the task.
     pub(crate) task: Option<String>,
-    /// Why that is the task.
+    /// Why this task was chosen.
     pub(crate) why: Option<String>,
-    /// How many rows there are to train on, to validate, and to test.
+    /// The numbers of training, validation and test rows.
     pub(crate) rows: Option<[usize; 3]>,
-    /// What is searched, in words.
+    /// A description of the search.
     pub(crate) search: String,
-    /// What was skipped or guessed, and what may not be as meant.
+    /// What was skipped or guessed, and what may be unintended.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -193,15 +193,15 @@ pub(crate) struct Checked {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Column {
     pub(crate) name: String,
-    /// What is in it, in words.
+    /// A description of its type and values.
     pub(crate) holds: String,
-    /// How many of its cells are empty.
+    /// The number of missing values.
     pub(crate) missing: u64,
-    /// What a model gets of it, in words.
+    /// A description of how it is encoded for the model.
     pub(crate) becomes: String,
 }
 
-/// A kind of model.
+/// A model family.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Model {
     /// Its name, as in `model.family`.
@@ -210,30 +210,30 @@ pub(crate) struct Model {
     pub(crate) parameters: Vec<Parameter>,
 }
 
-/// A parameter of a kind of model.
+/// A hyperparameter of a model family.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Parameter {
     pub(crate) name: String,
     pub(crate) default: String,
-    /// The range that a study without `search.space` searches; empty if it searches none.
+    /// The range searched without `search.space`; empty if it is not searched by default.
     pub(crate) searched: String,
     pub(crate) meaning: String,
 }
 
-/// Something to train on.
+/// A training device.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Device {
     /// Its kind, as in `run.device`.
     pub(crate) device: String,
     pub(crate) name: String,
     pub(crate) ready: bool,
-    /// Whether `auto` takes it.
+    /// Whether `auto` selects it.
     pub(crate) auto: bool,
     /// Why it is not ready.
     pub(crate) problem: Option<String>,
 }
 
-/// A unit that runs now.
+/// A running unit.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Running {
     pub(crate) study: String,
@@ -241,11 +241,11 @@ pub(crate) struct Running {
     pub(crate) unit: RunningInfo,
 }
 
-/// Somebody who has a token.
+/// A user with an access token.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct User {
     pub(crate) name: String,
     pub(crate) role: Rights,
-    /// When the token ends (RFC 3339).
+    /// When the token expires (RFC 3339).
     pub(crate) until: String,
 }

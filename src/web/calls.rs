@@ -17,25 +17,26 @@ use wallaby_actors::cluster::api_types::{EventInfo, MembersInfo, NodeInfo, Study
 const FILE: Field = field(
     "file",
     Kind::Input,
-    "The text of a study file, TOML or JSON; its paths are relative to the folder where the server runs",
+    "The contents of a study file, TOML or JSON; its paths are relative to the server's working \
+     directory",
 );
 
 const ROWS: Field =
-    field("rows", Kind::Input, "Rows as CSV with a header; the target may be missing");
+    field("rows", Kind::Input, "Input rows as CSV with a header; the target is optional");
 const RAW: Field = field("raw", Kind::Switch, "Exact cells, without escaping spreadsheet formulas");
 
 const DATA_OF: Field = field(
     "data_of",
     Kind::Text,
-    "The study of the cluster whose data is used again; the section `data` must be the same",
+    "The cluster study whose data to reuse; the `data` sections must match",
 );
 
 const CONFIG: Field =
-    field("config", Kind::Config, "A value for each parameter that is not to be chosen");
+    field("config", Kind::Config, "Hyperparameter values; omitted ones are sampled");
 
 pub(super) static CALLS: [Call; 39] = [
     Call {
-        fields: &[field("all", Kind::Switch, "Also those that are archived")],
+        fields: &[field("all", Kind::Switch, "Include archived studies")],
         ..question(
             "listStudies",
             "/studies",
@@ -50,7 +51,7 @@ pub(super) static CALLS: [Call; 39] = [
         ..order(
             "beginStudy",
             "/studies",
-            "Begins a study, or continues an unfinished run of it; in a cluster, if there is one",
+            "Starts a study, or resumes its unfinished run; submits it to the cluster if there is one",
             "run - --json --dir {runs}",
             Answer::Begun,
         )
@@ -60,7 +61,7 @@ pub(super) static CALLS: [Call; 39] = [
         ..order(
             "checkStudy",
             "/check",
-            "What is understood of a study file and its data, or all mistakes",
+            "Validates a study file and its data; returns their interpretation or all errors",
             "check - --json",
             Answer::of::<printed::Checked>(),
         )
@@ -68,7 +69,7 @@ pub(super) static CALLS: [Call; 39] = [
     question(
         "showStudy",
         "/studies/{study}",
-        "One study: state, progress, data, best result, what matters",
+        "One study: state, progress, data, best result, hyperparameter importance",
         "show {study} --json",
         Answer::of::<printed::Study>(),
     ),
@@ -77,14 +78,14 @@ pub(super) static CALLS: [Call; 39] = [
             field(
                 "time",
                 Kind::Text,
-                "The running time in milliseconds whose units are looked at, as in 0-60000",
+                "Only units in this window of running time, in milliseconds, such as 0-60000",
             ),
-            field("trials", Kind::Text, "Trials that are told whole, as in 3,17"),
+            field("trials", Kind::Text, "Trials to include in full, such as 3,17"),
         ],
         ..question(
             "showFigures",
             "/studies/{study}/figures",
-            "What the figures of the report show; of very many trials and units as much as they can show",
+            "The data behind the report's plots, downsampled to what they can show",
             "report {study} --json --brief",
             Answer::of::<report::Content>(),
         )
@@ -92,14 +93,14 @@ pub(super) static CALLS: [Call; 39] = [
     Call {
         fields: &[
             field("sort", Kind::Text, "The column to sort by"),
-            field("where", Kind::Text, "Only trials like that, as in accuracy>0.95"),
-            field("descending", Kind::Switch, "With `sort`: the largest first"),
-            field("pareto", Kind::Switch, "Only trials that no other one beats in all objectives"),
+            field("where", Kind::Text, "A filter, such as accuracy>0.95"),
+            field("descending", Kind::Switch, "With `sort`: descending order"),
+            field("pareto", Kind::Switch, "Only trials on the Pareto front"),
         ],
         ..question(
             "listTrials",
             "/studies/{study}/trials",
-            "The trials of a study, the best one first",
+            "A study's trials, best first",
             "trials {study} --json",
             Answer::Json(ranking::trials_schema),
         )
@@ -109,7 +110,7 @@ pub(super) static CALLS: [Call; 39] = [
         ..order(
             "tryConfiguration",
             "/studies/{study}/trials",
-            "Has a study try a configuration next",
+            "Queues a configuration as a study's next trial",
             "enqueue {study}",
             Answer::Said,
         )
@@ -127,12 +128,12 @@ pub(super) static CALLS: [Call; 39] = [
     question(
         "readLog",
         "/studies/{study}/trials/{trial}/log",
-        "What the program of a trial has printed",
+        "A trial's output",
         "logs {study} {trial}",
         Answer::Text,
     ),
     Call {
-        fields: &[field("last", Kind::Switch, "Those of its newest checkpoint instead")],
+        fields: &[field("last", Kind::Switch, "Use the latest checkpoint instead")],
         ..question(
             "downloadWeights",
             "/studies/{study}/trials/{trial}/weights",
@@ -145,12 +146,12 @@ pub(super) static CALLS: [Call; 39] = [
         fields: &[field(
             "format",
             Kind::Word(&["csv", "parquet", "json", "tensorboard"]),
-            "If absent, csv",
+            "Default: csv",
         )],
         ..question(
             "exportTables",
             "/studies/{study}/export",
-            "The trials and epochs of a study as tables, or its files for TensorBoard, as a tar archive",
+            "A tar archive of a study's trial and epoch tables, or of its TensorBoard files",
             "export {study} --out {out}",
             Answer::Written,
         )
@@ -158,7 +159,7 @@ pub(super) static CALLS: [Call; 39] = [
     question(
         "fetchStudy",
         "/studies/{study}/run",
-        "A run folder made of a study of the cluster, without its data, as a tar archive",
+        "A tar archive of a cluster study's run folder, without its data",
         "fetch {study} {out} --no-data --stored",
         Answer::Written,
     ),
@@ -172,63 +173,59 @@ pub(super) static CALLS: [Call; 39] = [
     order(
         "pauseStudy",
         "/studies/{study}/pause",
-        "Pauses a study after its running units",
+        "Pauses a study once its running units finish",
         "pause {study}",
         Answer::Said,
     ),
     order(
         "resumeStudy",
         "/studies/{study}/resume",
-        "Continues a study that is paused or was interrupted",
+        "Resumes a paused or interrupted study",
         "resume {study} --json",
         Answer::Begun,
     ),
     order(
         "cancelStudy",
         "/studies/{study}/cancel",
-        "Ends a study that runs; its results stay",
+        "Cancels a running study, keeping its results",
         "cancel {study}",
         Answer::Said,
     ),
     Call {
         fields: &[
-            field(
-                "trials",
-                Kind::Amount,
-                "How many trials there are in all, or how many more, as in +16",
-            ),
-            field("epochs", Kind::Amount, "How many epochs a trial has in all, or how many more"),
+            field("trials", Kind::Amount, "Total trials, or additional ones, such as +16"),
+            field("epochs", Kind::Amount, "Total or additional epochs per trial"),
             field(
                 "wall_clock",
                 Kind::Text,
-                "How long the study may run in all, such as 2h, or for how much longer",
+                "Total or additional wall-clock time, such as 2h or +2h",
             ),
             field(
                 "compute",
                 Kind::Text,
-                "How long all its units together may compute, such as 20h, or how much longer",
+                "Total or additional compute time over all units, such as 20h or +20h",
             ),
-            field("target", Kind::Number, "The value of the objective at which the study ends"),
+            field("target", Kind::Number, "The objective value at which the study stops"),
         ],
         ..order(
             "extendStudy",
             "/studies/{study}/extend",
-            "Gives a study a larger budget; one that has ended goes on",
+            "Increases the budget of a study; a finished one resumes",
             "extend {study} --json",
             Answer::Begun,
         )
     },
     Call {
         fields: &[
-            field("note", Kind::Text, "A text in place of the last one"),
-            field("trial", Kind::Count, "With `note`: that is on the trial with this number"),
-            field("tags", Kind::Text, "Tags in place of the last ones, with commas between them"),
-            field("archived", Kind::Bool, "Whether lists leave it out"),
+            field("note", Kind::Text, "Replaces the note"),
+            field("trial", Kind::Count, "With `note`: the trial to attach it to"),
+            field("tags", Kind::Text, "Replaces the tags (comma-separated)"),
+            field("archived", Kind::Bool, "Whether to hide the study from lists"),
         ],
         ..order(
             "labelStudy",
             "/studies/{study}/label",
-            "Says something of a study",
+            "Sets a study's note or tags, or archives it",
             "label {study}",
             Answer::Said,
         )
@@ -236,7 +233,7 @@ pub(super) static CALLS: [Call; 39] = [
     order(
         "prioritiseStudy",
         "/studies/{study}/priority/{priority}",
-        "Changes the share of the slots of a cluster that a study has",
+        "Sets a study's share of the cluster's slots",
         "priority {study} {priority}",
         Answer::Said,
     ),
@@ -245,7 +242,7 @@ pub(super) static CALLS: [Call; 39] = [
         ..order(
             "deleteStudy",
             "/studies/{study}/delete",
-            "Deletes a study that does not run, with its results; one of a cluster must have ended",
+            "Deletes a study that is not running, with its results; a cluster study must have ended",
             "clean --all {study} --yes",
             Answer::Said,
         )
@@ -253,7 +250,7 @@ pub(super) static CALLS: [Call; 39] = [
     Call {
         fields: &[
             ROWS,
-            field("keep", Kind::Text, "Columns that the answer repeats, with commas between them"),
+            field("keep", Kind::Text, "Input columns to copy to the output (comma-separated)"),
             field("decimal", Kind::Word(&[".", ","]), "The decimal mark of numbers such as 1.234"),
             field("dates", Kind::Text, "The date format of the rows, such as %m/%d/%Y"),
             field("header", Kind::Bool, "Whether the rows have a header"),
@@ -263,7 +260,7 @@ pub(super) static CALLS: [Call; 39] = [
         ..order(
             "predict",
             "/studies/{study}/predict",
-            "What the best model answers for some rows, as CSV",
+            "The best model's predictions for the given rows, as CSV",
             "predict {study} --data -",
             Answer::Text,
         )
@@ -278,28 +275,28 @@ pub(super) static CALLS: [Call; 39] = [
     question(
         "showLoad",
         "/status",
-        "The studies of the cluster: slots, checkpoints that have moved, what they wait for",
+        "The cluster's studies: slots, checkpoint transfers, what they are waiting for",
         "status --json",
         Answer::of::<Vec<StudyInfo>>(),
     ),
     question(
         "listUnits",
         "/units",
-        "The units that run in the cluster now, and where",
+        "The cluster's running units and their nodes",
         "status --units --json",
         Answer::of::<Vec<printed::Running>>(),
     ),
     question(
         "listModels",
         "/models",
-        "The kinds of models there are, and their parameters",
+        "The model families and their hyperparameters",
         "models --json",
         Answer::of::<Vec<printed::Model>>(),
     ),
     question(
         "listDevices",
         "/devices",
-        "What this computer can train on",
+        "This machine's training devices",
         "devices --json",
         Answer::of::<Vec<printed::Device>>(),
     ),
@@ -313,58 +310,58 @@ pub(super) static CALLS: [Call; 39] = [
     question(
         "listMembers",
         "/members",
-        "Who belongs to the cluster, and who votes",
+        "The cluster's members and voters",
         "members --json",
         Answer::of::<MembersInfo>(),
     ),
     question(
         "listEvents",
         "/events",
-        "What happened in the cluster, and who did it",
+        "The cluster's event log, with the user behind each action",
         "events --json",
         Answer::Lines(SchemaGenerator::subschema_for::<Vec<EventInfo>>),
     ),
     order(
         "drainNode",
         "/nodes/{node}/drain",
-        "Removes a node from the cluster, after its running units",
+        "Removes a node from the cluster once its running units finish",
         "drain {node}",
         Answer::Said,
     ),
     order(
         "removeMember",
         "/members/{node}/remove",
-        "Lets a node go for good, also one that is dead",
+        "Removes a node from the cluster, even a dead one",
         "members remove {node}",
         Answer::Said,
     ),
     order(
         "promoteMember",
         "/members/{node}/promote",
-        "Lets a node vote",
+        "Makes a node a voter",
         "members promote {node}",
         Answer::Said,
     ),
     order(
         "demoteMember",
         "/members/{node}/demote",
-        "Lets another node vote in the place of this one",
+        "Replaces this voter with another node",
         "members demote {node}",
         Answer::Said,
     ),
     order(
         "setVoters",
         "/voters/{voters}",
-        "Sets how many nodes vote",
+        "Sets the number of voters",
         "members target {voters}",
         Answer::Said,
     ),
     Call {
-        fields: &[field("checkpoints", Kind::Switch, "Also the checkpoints of trials")],
+        fields: &[field("checkpoints", Kind::Switch, "Include trial checkpoints")],
         ..question(
             "backUp",
             "/backup",
-            "Everything that the cluster has, as `wallaby restore` reads it",
+            "A backup of the cluster, for `wallaby restore`",
             "backup {out}",
             Answer::Written,
         )
@@ -372,23 +369,19 @@ pub(super) static CALLS: [Call; 39] = [
     question(
         "listUsers",
         "/users",
-        "Who may use the cluster by a token",
+        "The users that have an access token",
         "user list --json",
         Answer::of::<Vec<printed::User>>(),
     ),
     Call {
         fields: &[
-            field("role", Kind::Word(&["viewer", "user", "admin"]), "If absent, user"),
-            field(
-                "days",
-                Kind::Count,
-                "The token ends after so many days, 1 to 36500; if absent, 365",
-            ),
+            field("role", Kind::Word(&["viewer", "user", "admin"]), "Default: user"),
+            field("days", Kind::Count, "Days until the token expires, 1 to 36500; default: 365"),
         ],
         ..order(
             "addUser",
             "/users/{user}",
-            "Gives somebody a token, which is said once",
+            "Issues a user's token, which is returned only once",
             "user add {user}",
             Answer::Said,
         )
@@ -396,14 +389,14 @@ pub(super) static CALLS: [Call; 39] = [
     order(
         "removeUser",
         "/users/{user}/remove",
-        "The token of somebody is good for nothing any more",
+        "Removes a user and revokes their token",
         "user remove {user}",
         Answer::Said,
     ),
     order(
         "verifyTrial",
         "/studies/{study}/trials/{trial}/verify",
-        "Trains a trial again, and compares every bit",
+        "Retrains a trial to check bitwise reproducibility",
         "verify {study} --trial {trial}",
         Answer::Said,
     ),

@@ -57,7 +57,7 @@ impl Document {
         let mut operation = self.operation(call.name, call.about, call.rights(), answer);
         if matches!(call.answer, Answer::Written) {
             let header =
-                json!({"description": "What the archive lacks", "schema": {"type": "string"}});
+                json!({"description": "What the archive omits", "schema": {"type": "string"}});
             operation["responses"]["200"]["headers"][REMARKS] = header;
         }
         if call.is_question {
@@ -70,7 +70,7 @@ impl Document {
 
     fn add_upload(&mut self) {
         let answer = content(JSON, self.types.subschema_for::<Uploaded>());
-        let about = "Keeps a file as data for studies";
+        let about = "Uploads a data file for use in studies";
         let mut operation = self.operation("uploadData", about, Rights::User, answer);
         operation["requestBody"] = json!({"content": content(BYTES, binary())});
         self.add(files::PATH, "post", operation);
@@ -78,8 +78,8 @@ impl Document {
 
     fn add_changes(&mut self, name: &str, path: &str, of: &str) {
         let about = format!(
-            "Server-sent events: `change` at once, whenever {of} changes, and every few seconds; \
-             `end` when the server ends"
+            "Server-sent events: `change` on connection, whenever {of} changes, and every few \
+             seconds; `end` when the server shuts down"
         );
         let answer = content("text/event-stream", json!({"type": "string"}));
         let operation = self.operation(name, &about, Rights::Viewer, answer);
@@ -89,11 +89,11 @@ impl Document {
     fn operation(&mut self, name: &str, about: &str, rights: Rights, answer: Value) -> Value {
         json!({
             "operationId": name, "summary": about,
-            "description": format!("At a node this needs at least the role `{rights}`."),
+            "description": format!("On a node, requires at least the role `{rights}`."),
             "responses": {
                 "200": {"description": about, "content": answer},
                 "default": {
-                    "description": "Why not, in the words of the command line",
+                    "description": "An error, with the same message as on the command line",
                     "content": content("application/problem+json", self.types.subschema_for::<Details>()),
                 },
             },
