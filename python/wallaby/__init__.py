@@ -1,7 +1,7 @@
-"""Wallaby finds good settings for models: it trains many configurations and keeps the best.
+"""Fault-tolerant hyperparameter optimisation.
 
-`run` starts a study from a script or a notebook. `report`, `folder` and `TorchModel` are for the code
-that a study runs.
+`run` starts or resumes a study from a script or notebook, and `Loop` is the ask-and-tell interface. Trial code
+uses `report`, `folder`, `context` and `TorchModel`.
 """
 
 from .loop import Loop, Trial

@@ -1,4 +1,4 @@
-"""A study for those who keep their own loop: ask for a configuration, tell what came of it."""
+"""The ask-and-tell interface, for code that keeps its own training loop."""
 
 import contextlib
 import json
@@ -27,15 +27,15 @@ _LOOPS: "weakref.WeakValueDictionary[str, Loop]" = weakref.WeakValueDictionary()
 
 
 class Loop:
-    """A study whose trials you train yourself.
+    """An ask-and-tell study: you evaluate each trial in your own process.
 
         loop = wallaby.Loop({"rate": dict(low=1e-4, high=1.0, scale="log")}, "error", "minimize", trials=30)
         for trial in loop:
             trial.tell(train(**trial.config))
         print(loop.study.best)
 
-    `ask` may be called `slots` times before the first `tell`. The same loop again goes on with the same study,
-    also after an error or a break.
+    Up to `slots` trials may be open at a time. Creating the same loop again resumes the study, also after an
+    exception or a `break`. The other arguments are those of `run`.
     """
 
     def __init__(
@@ -84,13 +84,13 @@ class Loop:
         _LOOPS[place + name] = self
 
     def ask(self) -> "Optional[Trial]":
-        """The next trial; None when there are no more."""
+        """The next trial, or None when the budget is used up. RuntimeError if `slots` trials are open."""
         if not self._finalize.alive:
             return None
         self._open = [trial for trial in self._open if trial.is_open]
         if len(self._open) >= self.slots:
             raise RuntimeError(
-                f"{len(self._open)} trials wait for their results: tell one first, or give the loop more slots"
+                f"{len(self._open)} trials wait for their results: call tell() on one, or raise slots"
             )
         while True:
             try:
@@ -107,7 +107,7 @@ class Loop:
             return trial
 
     def _is_handed_out(self):
-        """Whether the study waits for nothing but the trials that are open."""
+        """Whether the open trials are the only ones left."""
         rows = json.loads(self.study._ask("trials", "--json"))
         return len(rows) >= self.trials and sum(row["end"] == "unfinished" for row in rows) <= len(self._open)
 
@@ -139,7 +139,7 @@ class Loop:
         self.close()
 
     def close(self) -> None:
-        """Ends the loop early. The same loop again goes on, and asks again for what is open."""
+        """Pauses the study. When it resumes, the open trials are handed out again."""
         if not self._finalize.alive:
             return
         self._program.send_signal(signal.SIGINT)
@@ -161,30 +161,30 @@ def _end(program):
 
 
 class Trial:
-    """A configuration that waits for its result."""
+    """A trial of a `Loop`: `config` has its hyperparameters, and `is_open` is true until it has a result."""
 
     def __init__(self, config: dict[str, Any], metric: str, wire: socket.socket):
         self.config, self.is_open = config, True
         self._metric, self._wire = metric, wire
 
     def tell(self, value: Optional[float] = None, **metrics: float) -> None:
-        """What came of it: the metric of the study, and others by name if there are any."""
+        """Reports the result: the objective as `value`, and any other metrics by name."""
         if value is not None:
             metrics[self._metric] = value
         self._answer({"metrics": {name: repr(float(number)) for name, number in metrics.items()}})
 
     def fail(self, why: str = "it failed") -> None:
-        """Nothing came of it."""
+        """Marks the trial as failed, with `why` as its error message."""
         self._answer({"failed": why})
 
     def leave(self) -> None:
-        """It will be asked for again."""
+        """Abandons the trial without a result, so that it is handed out again."""
         self.is_open = False
         self._wire.close()
 
     def _answer(self, answer):
         if not self.is_open:
-            raise RuntimeError("this trial has its result already")
+            raise RuntimeError("this trial is already closed")
         self.is_open = False
         self._wire.sendall((json.dumps(answer) + "\n").encode())
         self._wire.close()
@@ -194,7 +194,7 @@ class Trial:
 
 
 def pass_on(config: dict[str, Any]) -> dict[str, float]:
-    """In the process of a trial: hands its configuration to the loop, and returns what it is told."""
+    """Runs in the trial's process: sends the configuration to the loop and returns the loop's result."""
     try:
         with socket.socket(socket.AF_UNIX) as wire:
             wire.connect(os.environ["WALLABY_LOOP"])

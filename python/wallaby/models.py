@@ -1,5 +1,4 @@
-"""For classes that are trained partition by partition: the rows they are given, a network in PyTorch that
-needs only a method `build`, and the file that keeps its state."""
+"""Support for classes that train partition by partition: their input, a PyTorch base class and its checkpoints."""
 
 import functools
 import json
@@ -14,8 +13,7 @@ _TYPES = {"F32": "<f4", "I32": "<i4", "U8": "u1", "I64": "<i8", "F64": "<f8", "B
 
 
 def _tensors(path):
-    """The tensors of a safetensors file as arrays, and its metadata. What a script writes into them
-    stays in its own memory."""
+    """The arrays and metadata of a safetensors file, mapped copy-on-write."""
     import numpy as np
 
     with open(path, "rb") as file:
@@ -34,9 +32,9 @@ def _tensors(path):
 
 
 class Rows:
-    """The examples of a partition: `x` and `y` hold all of them, `batches` gives some at a time.
+    """The preprocessed examples of one partition: all of them in `x` and `y`, or as mini-batches from `batches`.
 
-    Words are columns of zeros and ones in x. `kinds` has them as numbers of classes, for embeddings.
+    Categorical columns are one-hot encoded in `x`. `kinds["categories"]` has their indices, for embeddings.
     """
 
     def __init__(self, path, data, seed, tell):
@@ -59,7 +57,7 @@ class Rows:
         return len(self.y)
 
     def first(self, count: int) -> "Rows":
-        """The first so many examples."""
+        """The first `count` examples."""
         some = object.__new__(Rows)
         vars(some).update(vars(self))
         some.y, some.kinds = self.y[:count], {name: array[:count] for name, array in self.kinds.items()}
@@ -67,11 +65,14 @@ class Rows:
 
     @property
     def x(self) -> Any:
-        """All inputs, as `batches` gives them."""
+        """All inputs, in the same form as a batch."""
         return self._some(slice(None))
 
     def batches(self, size: int, shuffle: bool = True) -> Iterator[tuple[Any, Any]]:
-        """(x, y) for so many examples at a time. With images and other inputs, x is a dictionary."""
+        """Yields `(x, y)` mini-batches as NumPy arrays. With images and other inputs, `x` is a dict.
+
+        The shuffle is seeded. A last batch of one example joins the previous one, for batch normalisation.
+        """
         import numpy as np
 
         count = len(self)
@@ -100,10 +101,10 @@ class Rows:
 
 
 class TorchModel:
-    """A network that hops: `build` makes `self.net` and `self.optimizer`, all else has a default.
+    """Base class for PyTorch models: implement `build` to set `self.net` and `self.optimizer`.
 
-    Whatever has a `state_dict`, and attributes that are numbers, texts, tensors, lists or
-    dictionaries of them, hop with the trial.
+    The checkpoint holds every attribute that has a `state_dict`, and those that are numbers, strings, tensors, or
+    lists, tuples or dicts of them.
     """
 
     config: dict[str, Any]
@@ -121,15 +122,17 @@ class TorchModel:
         return torch.device("cuda" if has_gpu and torch.cuda.is_available() else "cpu")
 
     def build(self, config: dict[str, Any], data: dict[str, Any]) -> None:
-        raise NotImplementedError("expected a method build that makes self.net and self.optimizer")
+        """Sets `self.net` and `self.optimizer`. `data` describes the dataset: `inputs`, `outputs` and more."""
+        raise NotImplementedError("implement build(config, data) to set self.net and self.optimizer")
 
     def loss(self, output: Any, y: Any) -> Any:
+        """The loss of a mini-batch: cross-entropy, or mean squared error for regression."""
         import torch.nn.functional as f
 
         return f.mse_loss(output.squeeze(-1), y) if y.is_floating_point() else f.cross_entropy(output, y)
 
     def step(self, x: Any, y: Any) -> Any:
-        """Learns from a mini-batch; gives its loss."""
+        """Takes one optimizer step on a mini-batch and returns its loss."""
         self.optimizer.zero_grad()
         loss = self.loss(self.net(x), y)
         loss.backward()
@@ -137,7 +140,7 @@ class TorchModel:
         return loss
 
     def train(self, rows: Rows) -> Optional[dict[str, float]]:
-        """One pass over a partition; gives metrics of it."""
+        """Trains for one pass over a partition and returns the mean training loss as `loss`."""
         self._set_training(True)
         total = 0.0
         for x, y in rows.batches(int(self.config.get("batch_size", 32))):
@@ -145,7 +148,7 @@ class TorchModel:
         return {"loss": total / len(rows)}
 
     def scores(self, rows: Rows) -> Any:
-        """A score for each class, or a value, of each row."""
+        """Logits for each row, or the predicted (standardised) value for regression."""
         import numpy as np
         import torch
 
@@ -155,11 +158,13 @@ class TorchModel:
             return np.concatenate([self.net(self._here(x)).float().cpu().numpy() for x, _ in batches])
 
     def save(self, path: str) -> None:
+        """Writes a checkpoint."""
         parts = {name: part.state_dict() for name, part in self._parts().items()}
         others = {name: value for name, value in vars(self).items() if name != "config" and _is_plain(value)}
         _write_state(path, others | parts)
 
     def load(self, path: str) -> None:
+        """Restores a checkpoint, after `build`."""
         state = _read_state(path)
         for name, part in self._parts().items():
             part.load_state_dict(state.pop(name))
@@ -168,12 +173,12 @@ class TorchModel:
             vars(self)[name] = value.to(device) if device and hasattr(value, "to") else value
 
     def answering(self) -> "TorchModel":
-        """The same, with layers such as dropout as they are when it answers."""
+        """Switches all modules to evaluation mode and returns `self`."""
         self._set_training(False)
         return self
 
     def _here(self, arrays):
-        """Arrays as tensors where the network is."""
+        """Converts arrays to tensors on the network's device."""
         import torch
 
         if isinstance(arrays, dict):
@@ -222,8 +227,8 @@ def _is_plain(value):
 
 
 def _write_state(path, state):
-    """One safetensors file: tensors as bytes under their place, all else as JSON. Equal states give
-    equal bytes, and nothing in them is code."""
+    """Writes one safetensors file: tensors as bytes, everything else as JSON. The encoding is deterministic
+    and contains no pickled code."""
     import torch
 
     tensors, seen = [], {}
@@ -249,7 +254,7 @@ def _write_state(path, state):
             return {kind: [walk(inner, f"{place}.{at}") for at, inner in enumerate(value)]}
         if value is None or isinstance(value, (bool, int, float, str)):
             return value
-        raise TypeError(f"self.{place} is a {type(value).__name__}, expected tensors, numbers and texts")
+        raise TypeError(f"self.{place} is a {type(value).__name__}, expected tensors, numbers or strings")
 
     tree = {name: walk(value, name) for name, value in sorted(state.items())}
     head, end = {"__metadata__": {"wallaby": json.dumps(tree)}}, 0

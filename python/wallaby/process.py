@@ -1,5 +1,4 @@
-"""The program `wallaby` as a process of this one: started, watched, and given copies of this process where it
-runs code that only this one has."""
+"""Runs the `wallaby` binary as a subprocess, and serves its requests to fork this process for trials."""
 
 import contextlib
 import json
@@ -30,13 +29,13 @@ _MUCH = 1 << 20
 
 
 class StudyFailed(Exception):
-    """A study that cannot run, or no trial of which has a result. `study` has what there is of it."""
+    """A study cannot run, or no trial has a result. `study` is the `Study` if `run` got that far, else None."""
 
     study: Any = None
 
 
 def program() -> str:
-    """The command `wallaby` that came with this package, or else the first that is found."""
+    """The `wallaby` binary: `$WALLABY_PROGRAM`, the one installed with this package, or the first on `PATH`."""
     own = os.path.join(sysconfig.get_path("scripts"), "wallaby")
     found = os.environ.get("WALLABY_PROGRAM") or (own if os.path.exists(own) else shutil.which("wallaby"))
     if not found:
@@ -45,20 +44,19 @@ def program() -> str:
 
 
 def words_of(errors: str) -> str:
-    """What the program says, without its name."""
+    """The binary's stderr without its `wallaby: ` prefixes."""
     return "\n".join(line.removeprefix("wallaby: ") for line in errors.strip().splitlines())
 
 
 def can_copy() -> bool:
-    """Whether copies of this process can compute. What is on a graphics card, and threads of some libraries,
-    are not copied."""
+    """Whether this process is safe to fork. GPU contexts and JAX or TensorFlow threads do not survive a fork."""
     has_threads = {"jax", "tensorflow"} & sys.modules.keys()
     return sys.platform == "linux" and not has_threads and not worker.has_touched_gpu()
 
 
 class Program(subprocess.Popen):
-    """The program, in a group of its own, so that an interrupt reaches it once. It ends with this process: the
-    next one goes on where it was."""
+    """The binary, in its own process group so that Ctrl-C reaches it only once. It is killed when this process
+    exits; the next call resumes the study."""
 
     def __init__(self, arguments: list[str], stdout: Any, stderr: Any, variables: dict[str, str]):
         environment = {**os.environ, "WALLABY_PYTHON": sys.executable, **variables}
@@ -68,7 +66,7 @@ class Program(subprocess.Popen):
         self.keeper = subprocess.Popen(keeper, stdin=subprocess.PIPE, start_new_session=True)
 
     def forget(self) -> None:
-        """Nobody needs to end it any more."""
+        """Stops the watchdog that would kill it."""
         self.keeper.kill()
         self.keeper.communicate()
 
@@ -79,8 +77,8 @@ def follow(
     warn: Callable[[str], None],
     code: Optional[Callable] = None,
 ) -> None:
-    """Runs the program to its end. `take` is given each line that it prints, `warn` each of its remarks; `code`
-    is run in copies of this process."""
+    """Runs the binary to completion, passing stdout lines to `take` and stderr lines to `warn`. Trials run
+    `code` in forks of this process."""
     with contextlib.ExitStack() as stack:
         watch = stack.enter_context(selectors.DefaultSelector())
         variables, copies = {}, None
@@ -133,7 +131,7 @@ class _Lines:
         self.pipe, self.take, self.rest = pipe, take, b""
 
     def go_on(self) -> bool:
-        """Reads what is there; whether more may come."""
+        """Reads what is available; False at end of file."""
         read = os.read(self.pipe.fileno(), _MUCH)
         *lines, self.rest = (self.rest + read).split(b"\n")
         if not read and self.rest:
@@ -144,8 +142,7 @@ class _Lines:
 
 
 class _Copies:
-    """Copies this process whenever the program asks for one: the same as `worker.fork`, but this process has
-    more to do."""
+    """A fork server inside the calling process, like `worker._fork` but driven by a selector."""
 
     def __init__(self, code, watch):
         self.code, self.watch, self.program = code, watch, None
@@ -167,14 +164,14 @@ class _Copies:
         self.place.cleanup()
 
     def go_on(self) -> bool:
-        """Somebody connects."""
+        """Accepts a connection."""
         wire, _ = self.listener.accept()
         self.wires.append(wire)
         self.watch.register(wire, selectors.EVENT_READ, _Wire(self, wire))
         return True
 
     def become(self, order, files) -> NoReturn:
-        """In the copy: does what it was made for, and nothing else that this process would do."""
+        """In the fork: runs the trial and exits, without returning to the caller's code."""
         status = 1
         try:
             for pipe in (self.program.keeper.stdin, self.program.stdout, self.program.stderr):
@@ -202,7 +199,7 @@ class _Copies:
 
 
 class _Wire:
-    """A part of the program that wants copies."""
+    """One connection to the fork server."""
 
     def __init__(self, copies, wire):
         self.copies, self.wire = copies, wire
@@ -225,7 +222,7 @@ class _Wire:
 
 
 def output_of(arguments: list[str], code: Optional[Callable] = None) -> str:
-    """What a command prints that changes nothing."""
+    """Runs a command and returns its stdout."""
     lines: list[str] = []
     notes: list[str] = []
     follow(arguments, lines.append, notes.append, code)

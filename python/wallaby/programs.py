@@ -1,4 +1,4 @@
-"""For the code of a trial: reporting metrics, keeping files, and finding out where it runs."""
+"""The API for trial code: reporting metrics, the checkpoint folder and the trial's context."""
 
 import json
 import os
@@ -32,14 +32,14 @@ def context() -> Context:
 def report(*values: Any, **metrics: Any) -> None:
     """Records one epoch: `report(accuracy=0.9)` or `report({"val loss": 0.2})`.
 
-    Returns once the metrics and the files in `folder()` are stored, and not at all if the trial is pruned. In
-    distributed training only rank 0 is heard. Outside a study it prints the metrics.
+    Returns once the metrics and the files in `folder()` are stored; does not return if the trial is pruned. In
+    distributed training only rank 0 reports. Outside a study it prints the metrics as JSON.
     """
     if len(values) > 1 or not all(isinstance(value, dict) for value in values):
-        raise TypeError("report wants names, such as report(accuracy=0.9); it counts the epochs itself")
+        raise TypeError("report takes named metrics and no step number, such as report(accuracy=0.9)")
     found = numbers({**(values[0] if values else {}), **metrics})
     if not found:
-        raise TypeError(f"{metrics or values} has no number, expected one, such as accuracy=0.9")
+        raise TypeError(f"{metrics or values} has no scalar metric, expected one such as accuracy=0.9")
     if "WALLABY_FORKS" in os.environ:
         raise LookupError("only a trial can report")
     if _rank() == 0 and not send("report", found):

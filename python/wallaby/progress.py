@@ -1,4 +1,4 @@
-"""One line that tells how far a study is, and renews itself: in a notebook, in a terminal, nowhere else."""
+"""A progress line that updates in place, in a notebook or a terminal."""
 
 import json
 import sys
@@ -20,7 +20,7 @@ class Progress:
         self.cell = _cell(name)
 
     def take(self, line: str) -> None:
-        """Takes in a line of `wallaby run --json`."""
+        """Handles one line of `wallaby run --json`."""
         event = json.loads(line) if line.startswith('{"') else {}
         kind = event.get("event")
         held, self.held = self.held or [], None
@@ -37,7 +37,7 @@ class Progress:
             self._renew(1.0)
 
     def warn(self, line: str) -> None:
-        """A remark of the program. Failures are told as they happen."""
+        """Handles one line of stderr. Trial failures are skipped: `take` has printed them."""
         if self.held is not None:
             self.held.append(line)
         elif " failed: " not in line and "no trial of" not in line:
@@ -59,7 +59,7 @@ class Progress:
         self._show(self.text)
 
     def end(self, words: str = "") -> None:
-        """The last words."""
+        """Ends the progress line, or replaces it with a final message."""
         if words:
             self._say(words)
         elif self.text and not self.cell and sys.stderr.isatty():
@@ -72,13 +72,13 @@ class Progress:
             print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
 
     def _say(self, text):
-        """Something that stays."""
+        """Prints a line that is not overwritten."""
         is_terminal = not self.cell and sys.stderr.isatty()
         print(f"\r\x1b[K{text}" if is_terminal else text, file=sys.stderr, flush=True)
 
 
 def _cell(name):
-    """Where to show something in a notebook; None elsewhere."""
+    """A display handle in a notebook; None elsewhere."""
     if "IPython" not in sys.modules:
         return None
     from IPython import get_ipython
@@ -87,7 +87,7 @@ def _cell(name):
     shell = get_ipython()
     if shell is None or not hasattr(shell, "kernel"):
         return None
-    return display({"text/plain": f"{name} begins"}, raw=True, display_id=True)
+    return display({"text/plain": f"{name}: starting"}, raw=True, display_id=True)
 
 
 def _duration(seconds):

@@ -1,4 +1,4 @@
-"""The code of a class or a function: what it consists of, and how other processes get it."""
+"""Extracts the source of a function or class, so that other processes can load it."""
 
 import ast
 import builtins
@@ -25,18 +25,18 @@ _PLAIN = (bool, int, float, str, bytes, type(None))
 
 
 class NotMovable(TypeError):
-    """Something that another process cannot have."""
+    """A value that cannot be serialised for another process."""
 
 
 def name_of(thing: Callable) -> str:
-    """A name for a function, a class, or anything else that can be called."""
+    """An identifier for a callable."""
     thing = thing.func if isinstance(thing, functools.partial) else thing
     name = getattr(thing, "__name__", type(thing).__name__)
     return name if name.isidentifier() else "objective"
 
 
 def load(place: str) -> Any:
-    """What `train.py:Digits` names, from the script as the module `train`."""
+    """Imports `train.py:Digits`: the script as the module `train`, and from it `Digits`."""
     path, _, name = place.rpartition(":")
     if not path:
         sys.exit(f"{place}: expected a file and a name in it, such as train.py:{name}")
@@ -77,7 +77,7 @@ def format_2_identity(thing: Callable) -> str:
 
 
 def local_modules() -> dict[str, tuple[types.ModuleType, str]]:
-    """All modules that were imported and are nobody's package, with their texts, by their path."""
+    """The imported project modules and their source, by path."""
     own = os.path.dirname(os.path.abspath(__file__))
     paths = sysconfig.get_paths()
     foreign = (own, paths["stdlib"], paths["platstdlib"], sys.prefix, sys.base_prefix)
@@ -157,7 +157,7 @@ def _names_in(code):
 
 
 def _bytes_of(value):
-    """What data holds. Of other things nobody can tell in which order they say it."""
+    """The content of bytes or an array. Empty for other objects, which have no stable serialisation."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return bytes(value)
     if not hasattr(value, "__array__"):
@@ -189,7 +189,7 @@ def script_of(thing: Callable) -> tuple[str, dict[str, bytes]]:
 
 
 def _cloudpickled(name: str, thing: Callable, why: NotMovable) -> tuple[str, dict[str, bytes]]:
-    """Closures and lambdas have no text of their own."""
+    """The fallback for closures and lambdas, whose source cannot stand alone."""
     if not importlib.util.find_spec("cloudpickle"):
         raise NotMovable(f"{why}; or `pip install cloudpickle`") from None
     try:
@@ -277,17 +277,17 @@ class _Script:
         except Exception as error:
             raise NotMovable(self._refusal(name, value, str(error))) from None
         if b"__main__" in data:
-            raise NotMovable(self._refusal(name, value, "its class stands in this notebook or script"))
+            raise NotMovable(self._refusal(name, value, "its class is defined in this notebook or script"))
         return data
 
     def _refusal(self, name, value, why):
         return (
             f"{self.wanted} uses {name}, a {type(value).__name__} that other processes cannot have ({why}): "
-            f"make it inside {self.wanted}, or in a module that you import"
+            f"create it inside {self.wanted}, or in a module that you import"
         )
 
     def _text_of(self, thing):
-        """The text that defines a class or a function, from its file or its cell of a notebook."""
+        """The source of a class or function, from its file or notebook cell."""
         codes = [getattr(thing, "__code__", None)]
         if isinstance(thing, type):
             # Classes of a notebook do not know their cell, their methods do.
@@ -310,8 +310,8 @@ class _Script:
                     first = min([node.lineno, *(decorator.lineno for decorator in node.decorator_list)])
                     return "".join(lines[first - 1 : node.end_lineno]).rstrip()
         raise NotMovable(
-            f"{self.wanted} needs {thing.__qualname__}, whose text is not at hand: define it with a name, outside "
-            "of other functions, or in a module that you import"
+            f"{self.wanted} needs {thing.__qualname__}, whose source is unavailable: define it with a name, "
+            "outside of other functions, or in a module that you import"
         )
 
 
@@ -329,7 +329,7 @@ def _is_plain(value):
 
 
 def _written(value):
-    """A plain value as text, always the same for the same one."""
+    """A deterministic `repr` of a plain value."""
     return "{" + ", ".join(sorted(map(repr, value))) + "}" if type(value) is set and value else repr(value)
 
 
@@ -341,7 +341,7 @@ def _is_importable(value):
 
 
 def _globals_in(text):
-    """The names that a definition takes from around it, in their order."""
+    """The global names that a definition uses, in order."""
     names = []
 
     def walk(table):

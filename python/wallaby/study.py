@@ -1,4 +1,4 @@
-"""A study, from a script or a notebook: started, watched, and its results as tables and models."""
+"""Starts studies from a script or notebook, and returns their results as tables and models."""
 
 import csv
 import hashlib
@@ -54,23 +54,35 @@ def run(
     cluster: Optional[str] = None,
     resources: Optional[dict[str, Any]] = None,
 ) -> "Study":
-    """Searches for the best configuration, and gives back the study with all results.
+    """Runs a hyperparameter search to its end and returns the study.
 
-    The same call again goes on with the same study: after an interruption, or with more trials or epochs.
+    Repeating the call resumes the study, or extends it if `trials` or `epochs` has grown. A change to the code,
+    data, space or seed starts a new one.
 
-    model: a class such as a `TorchModel`, a function that is given a configuration and returns how good it
-        is, a command with `{names}` of parameters in it, or models of Wallaby, such as "trees".
-    data: a file, a folder, a DataFrame, or a pair of arrays `(x, y)`. Functions and commands read their own.
-    target: the column to predict.
-    space: for each parameter a list of values, or a range such as `dict(low=1e-4, high=1e-1, scale="log")`.
-        A single value is the same for all trials.
-    metric, direction: what ranks the trials, and whether to "maximize" or to "minimize" it.
-    epochs: how many epochs a trial has; of a function, how often it reports.
-    slots: how many trials compute at once, each on one core; as many as there are cores if absent.
-    settings: any other key of a study file, such as `{"data.partitions": 4}`.
-    folder: where runs are kept.
-    cluster: the folder or the configuration file of a cluster that is to do the work.
-    resources: what one trial needs, such as `{"gpus": 0.5, "cpus": 2, "memory": "8GB"}`.
+    Args:
+        model: A function of the configuration that returns the objective, a class such as a `TorchModel`, a shell
+            command with `{name}` placeholders, or one or more built-in families, such as "trees".
+        data: A path, URL, DataFrame or pair of arrays `(x, y)`. Functions and commands load their own data.
+        target: The name or index of the column to predict.
+        space: For each hyperparameter a list of choices, a fixed value, or a range such as
+            `dict(low=1e-4, high=1e-1, scale="log")`.
+        metric: The objective's name, or a list for multi-objective search. Required for functions and commands.
+        direction: "maximize" or "minimize", or one per metric. Default: inferred for well-known metrics.
+        trials: The number of trials. Default: 20.
+        epochs: Epochs per trial; for a function or command, its number of reports. Default: 1 for those, else 10.
+        sampler: "auto" (default), "gp", "tpe", "cma-es", "nsga2", "random", "sobol" or "grid".
+        policy: The pruner or scheduler: "none" (default), "median", "halving", "hyperband", "asha", "pbt" or
+            "pb2", or a dict with `name` and its options.
+        slots: How many trials train concurrently. Default: one per core or GPU.
+        seed: The study's random seed.
+        name: The prefix of the run's name. Default: derived from `model` or `data`.
+        settings: Any other study-file keys, such as `{"data.partitions": 4}`.
+        folder: The parent directory of run folders.
+        cluster: The folder or configuration file of a cluster to run on.
+        resources: What each trial reserves, such as `{"gpus": 0.5, "cpus": 2, "memory": "8GB"}`.
+
+    Raises:
+        StudyFailed: The study is invalid or cannot run, or no trial has a result.
     """
     keys = {
         "objective.metric": metric,
@@ -99,7 +111,7 @@ def run(
             arguments = ["watch", str(study.path), "--cluster", cluster]
         follow([*arguments, "--json"], progress.take, progress.warn, plan.copied)
     except KeyboardInterrupt:
-        progress.end(f"paused; the same call goes on, and wallaby.Study({str(study.path)!r}) has what there is")
+        progress.end(f"paused; repeat the call to resume, or see results with wallaby.Study({str(study.path)!r})")
         raise
     except StudyFailed as error:
         progress.end()
@@ -150,12 +162,12 @@ class Plan:
         return self.document.setdefault(section, {})
 
     def set_code(self, kind: str, name: str, text: str) -> None:
-        """A script with a function or a class that the study runs."""
+        """Sets the script that defines the study's function or class."""
         self.files[_SCRIPT] = text.encode()
         self.places[kind] = f"{_SCRIPT}:{name}"
 
     def set_model(self, model: Model, is_sent: bool = False) -> None:
-        """`is_sent` says that the code goes to other computers."""
+        """`is_sent` is true if the code is submitted to a cluster."""
         if callable(model):
             self._set_callable(model, is_sent)
         elif isinstance(model, str) and not model.isidentifier():
@@ -227,7 +239,7 @@ class Plan:
             self._table("data")["target"] = target
 
     def _path_of(self, data):
-        """Data as a path: what is in memory becomes a file beside the study."""
+        """The path of the data. In-memory data is written beside the study file."""
         if isinstance(data, (str, os.PathLike)):
             path = os.fspath(data)
             if re.match(r"\w+://", path):
@@ -262,7 +274,7 @@ class Plan:
         return old if claim.read_text() == title else title
 
     def prepare(self, folder: pathlib.Path, cluster: Optional[str] = None) -> "tuple[Study, list[str]]":
-        """Writes everything into a folder of its own. The command begins the study or goes on with it."""
+        """Writes the study's files; returns the study and the arguments that start or resume it."""
         self._table("study")["name"] = self.name
         budget = self.document.get("budget", {})
         title = self._stored_title(folder)
@@ -285,7 +297,7 @@ def _listed(value: Union[str, list[str]]) -> list[str]:
 
 
 def _plain(value):
-    """Numbers and lists of NumPy, ranges and tuples as JSON knows them."""
+    """Converts NumPy values, ranges and tuples to JSON types."""
     if hasattr(value, "tolist"):
         return value.tolist()
     if isinstance(value, (list, tuple, range)):
@@ -294,11 +306,11 @@ def _plain(value):
         return {key: _plain(inner) for key, inner in value.items()}
     if value is None or isinstance(value, (bool, int, float, str)):
         return value
-    raise TypeError(f"{value!r} is a {type(value).__name__}, expected a number, a text or a list of them")
+    raise TypeError(f"{value!r} is a {type(value).__name__}, expected a number, a string or a list of them")
 
 
 def _stamp(path):
-    """What tells a changed file or folder from the one before."""
+    """A fingerprint of a file or folder, from names, sizes and modification times."""
     path = pathlib.Path(path)
     files = sorted(path.rglob("*")) if path.is_dir() else [path]
     stats = ((str(file), file.stat()) for file in files if file.is_file())
@@ -307,7 +319,7 @@ def _stamp(path):
 
 
 def _file_of(data):
-    """Rows in memory as the name and the content of a file."""
+    """Serialises in-memory data; returns a file name and its content."""
     file = io.BytesIO()
     if isinstance(data, tuple) or type(data).__module__ == "numpy":
         import numpy as np
@@ -329,7 +341,7 @@ def _file_of(data):
 
 
 class Study:
-    """A run, or a study of a cluster: `Study("runs/digits-1")`."""
+    """A local run, `Study("runs/digits-1")`, or a study on a cluster, `Study("digits", cluster="my-cluster")`."""
 
     def __init__(self, path: Union[str, os.PathLike], cluster: Optional[str] = None):
         self.path = pathlib.Path(path)
@@ -348,7 +360,7 @@ class Study:
         return output_of([command, str(self.path), *cluster, *more], code)
 
     def _continuation(self, file, budget):
-        """What goes on with this study, or begins it."""
+        """The command-line arguments that start, resume or extend this study."""
         begin = ["run", str(file), "--run", str(self.path)]
         if self.cluster:
             begin = ["submit", str(file), "--name", str(self.path), "--cluster", self.cluster]
@@ -379,7 +391,7 @@ class Study:
 
     @property
     def trials(self) -> Any:
-        """All trials, the best one first: a DataFrame, or a list of dictionaries if there is no pandas."""
+        """One row per trial, best first: a DataFrame, or a list of dicts without pandas."""
         rows = json.loads(self._ask("trials", "--json"))
         names = {name: name.removeprefix("config.") for row in rows for name in row if name != "state"}
         # A parameter may have the name of a metric.
@@ -389,7 +401,7 @@ class Study:
 
     @property
     def epochs(self) -> Any:
-        """The metrics of each trial after each epoch, in the same form."""
+        """One row of metrics per trial and epoch: a DataFrame, or a list of dicts without pandas."""
         with tempfile.TemporaryDirectory() as folder:
             self._ask("export", "--format", "json", "--out", folder)
             return _table(json.loads(pathlib.Path(folder, "epochs.json").read_text()))
@@ -400,11 +412,11 @@ class Study:
         return Best(self, json.loads(self._ask("best", "--json")))
 
     def enqueue(self, **config: Any) -> None:
-        """Has a configuration tried that you know, once the study goes on. What it does not name is chosen."""
+        """Queues a configuration as the next trial. Omitted hyperparameters are sampled."""
         self._ask("enqueue", *(f"{name}={json.dumps(_plain(value))}" for name, value in config.items()))
 
     def retry(self, *trials: int) -> None:
-        """Runs failed trials again, all of them by default, and waits for the study."""
+        """Reruns failed trials, all of them by default, and waits for the study."""
         if self.cluster:
             self._ask("retry", *map(str, trials))
             self._ask("wait")
@@ -414,11 +426,11 @@ class Study:
             output_of(["retry", str(self.path), *map(str, trials)], self._forked)
 
     def log(self, trial: int) -> str:
-        """What a trial has printed."""
+        """The captured output of a trial."""
         return self._ask("logs", str(trial))
 
     def report(self) -> "Report":
-        """The report, to be seen in a notebook."""
+        """The HTML report. A notebook displays it; its `html` attribute has the source."""
         with tempfile.TemporaryDirectory() as folder:
             path = pathlib.Path(folder, "report.html")
             self._ask("report", "--out", str(path))
@@ -435,7 +447,18 @@ class Study:
 
 
 class Best:
-    """The best trial of a study."""
+    """The best trial of a study.
+
+    Attributes:
+        study: The `Study` that it belongs to.
+        trial: Its number.
+        epoch: The epoch that ranks it.
+        metric: The objective's name.
+        value: The objective's value.
+        metrics: All metrics at that epoch.
+        test: The metrics on the test set, or None without one.
+        config: Its hyperparameters, fixed ones included.
+    """
 
     def __init__(self, study: Study, about: dict[str, Any]):
         self.study = study
@@ -449,7 +472,7 @@ class Best:
 
     @property
     def folder(self) -> pathlib.Path:
-        """The folder with the model and all that it takes to use it elsewhere."""
+        """The run's `best` folder: model and preprocessing. A cluster study is fetched into `runs/` first."""
         if self.study.cluster:
             path = pathlib.Path("runs") / self.study.path
             output_of(["fetch", str(self.study.path), str(path), "--cluster", self.study.cluster, "--no-data"])
@@ -462,13 +485,13 @@ class Best:
         python = about.get("python")
         if not python:
             raise TypeError(
-                f"{self.study.path} has no class of yours: best.predict(data) answers with its model, and "
-                f"{folder} has its files"
+                f"{self.study.path} has no class of yours: use best.predict(data) for predictions, or "
+                f"the files in {folder}"
             )
         return folder, python
 
     def model(self) -> Any:
-        """The trained model: an object of the class that the study was given. `rows` has rows for it."""
+        """The trained instance of the study's class; `rows` prepares its input. TypeError for other models."""
         folder, python = self._about()
         make = self.study._unchanged_code() or _load_class(folder, folder / python["folder"], python["class"])
         model = make()
@@ -478,8 +501,10 @@ class Best:
         return model.answering() if isinstance(model, TorchModel) else model
 
     def rows(self, data: Any) -> Rows:
-        """Rows as the model has learnt them: numbers are scaled, words are columns. `model.scores` takes them,
-        and `rows.x` has them as an array."""
+        """Preprocesses data as in training (scaling, one-hot encoding), for a study of a class.
+
+        Pass the result to `model.scores`, or take the array from its `x`.
+        """
         _, python = self._about()
         with _as_file(data) as path, tempfile.TemporaryDirectory() as folder:
             rows = os.path.join(folder, "rows")
@@ -531,7 +556,7 @@ def _load_class(best: pathlib.Path, project: pathlib.Path, place: str) -> Any:
 
 
 class _as_file:
-    """Rows as a path, as long as it is needed."""
+    """A context manager that gives a path for the data, using a temporary file if it is in memory."""
 
     def __init__(self, data: Any):
         self.data, self.folder = data, tempfile.TemporaryDirectory()
@@ -549,7 +574,7 @@ class _as_file:
 
 
 class Report:
-    """A page, shown in a notebook."""
+    """An HTML report that renders in a notebook."""
 
     def __init__(self, html: str):
         self.html = html

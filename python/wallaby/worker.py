@@ -1,8 +1,8 @@
-"""How Wallaby runs functions and classes in Python: `worker.py train.py:Digits`.
+"""Runs a study's Python function or class: `worker.py train.py:Digits`.
 
-A function is called once. A class does units, which come as lines of JSON through the socket that
-`WALLABY_SOCKET` names (docs/worker.md). With `WALLABY_FORKS` this process trains nothing: it has imported
-everything, and splits off processes that do.
+A function is called once. A class serves units, which arrive as JSON lines on the socket `WALLABY_SOCKET`
+(docs/worker.md). With `WALLABY_FORKS` this process is a fork server: it imports the code once and forks the
+processes that train.
 """
 
 import gc
@@ -35,11 +35,11 @@ _FEW = 64
 
 
 class StateLost(Exception):
-    """A state lacks something that the next pass over the data needs."""
+    """A checkpoint lacks state that training depends on."""
 
 
 def _seed(seed):
-    """What a unit draws depends on the unit, not on what ran before it."""
+    """Seeds the global RNGs, so that a unit does not depend on what ran before it."""
     random.seed(seed)
     if "numpy" in sys.modules:
         sys.modules["numpy"].random.seed(seed % 2**32)
@@ -48,7 +48,7 @@ def _seed(seed):
 
 
 def run(code):
-    """Does what this process is for."""
+    """Serves units with a class, or calls a function."""
     if isinstance(code, type) and issubclass(code, models.TorchModel):
         import torch  # noqa: F401  seeded from the first unit on
     if "WALLABY_SOCKET" in os.environ:
@@ -72,7 +72,7 @@ def _call(function):
     elif result is not None:
         raise TypeError(
             f"{source.name_of(function)} returned {result!r}, expected a number: `return accuracy`, or "
-            "`wallaby.report(accuracy=…)` before"
+            "call `wallaby.report(accuracy=…)` and return None"
         )
 
 
@@ -80,7 +80,7 @@ def _call(function):
 
 
 def _work(model):
-    """Does units until nobody is there any more."""
+    """Serves units until the socket closes."""
     wire = socket.socket(socket.AF_UNIX)
     wire.connect(os.environ["WALLABY_SOCKET"])
     if "torch" in sys.modules:
@@ -121,7 +121,7 @@ def _rows(order, tell):
 
 
 def _trial(model, order, state):
-    """A fresh model for each unit: nothing of another trial can be left in it."""
+    """Builds a fresh model for each unit, so that no state leaks between trials."""
     _seed(order["trial_seed"])
     trial = model()
     trial.config = order["config"]
@@ -134,7 +134,7 @@ def _trial(model, order, state):
 
 
 def _answers(trial, rows, order):
-    """The metrics that a model reports itself, or the scores from which they follow."""
+    """The model's own validation metrics, or else the scores to compute them from."""
     import numpy as np
 
     if hasattr(trial, "validate"):
@@ -147,8 +147,8 @@ def _answers(trial, rows, order):
 
 
 def _check(model, order):
-    """Finds out whether a state has all that the next pass needs: two passes over some examples must end
-    alike with and without a state between them."""
+    """Checks that checkpoints are complete: two passes over a few examples must give the same result with and
+    without a save and load between them."""
     rows = _rows(order, lambda done, of: None).first(_FEW)
     path = order["next"]
 
@@ -167,12 +167,12 @@ def _check(model, order):
     restored, again = (answers(learn(_trial(model, order, path), 2)) for _ in range(2))
     os.remove(path)
     if restored != again:
-        print("two equal passes ended differently: the results of this study cannot be reproduced", flush=True)
+        print("training is nondeterministic: the results of this study cannot be reproduced", flush=True)
     elif whole != restored:
         names = ", ".join(f"self.{name}" for name in vars(trial) if name != "config")
         raise StateLost(
-            f"after save and load {model.__name__} learns otherwise than without them: something of "
-            f"{names} is missing in the state"
+            f"{model.__name__} trains differently after save and load: the checkpoint is missing state "
+            f"from one of {names}"
         )
 
 
@@ -180,7 +180,7 @@ def _check(model, order):
 
 
 def receive(wire):
-    """The next order, and the files that came with it; None when nobody is there any more."""
+    """The next request and its file descriptors; the request is None once the socket closes."""
     text, files, _, _ = socket.recv_fds(wire, _MUCH, len(_PRINTED))
     while text and not text.endswith(b"\n"):
         more = wire.recv(_MUCH)
@@ -189,13 +189,13 @@ def receive(wire):
 
 
 def ended(order):
-    """How a copy has ended, once it has."""
+    """The wait status of a fork, or None while it runs."""
     process, status = os.waitpid(order["ended"], os.WNOHANG)
     return {"status": status if process else None}
 
 
 def copy():
-    """Copies this process; 0 in the copy, which is in a group of its own."""
+    """Forks into a new process group; returns 0 in the child."""
     with warnings.catch_warnings():
         # That threads are not copied.
         warnings.simplefilter("ignore")
@@ -209,7 +209,7 @@ def copy():
 
 
 def take_over(order, files):
-    """In a copy: it prints elsewhere, and is told other things."""
+    """In a fork: redirects stdout and stderr, and sets the trial's environment variables."""
     for file, printed in zip(files, _PRINTED):
         os.dup2(file, printed)
         os.close(file)
@@ -217,7 +217,7 @@ def take_over(order, files):
 
 
 def use_one_thread():
-    """Threads that have computed before are not copied, and would be waited for."""
+    """Limits numeric libraries to one thread: their thread pools do not survive a fork, and would hang."""
     os.environ.update({"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1", "MKL_NUM_THREADS": "1"})
     if "torch" in sys.modules:
         sys.modules["torch"].set_num_threads(1)
@@ -230,8 +230,7 @@ def use_one_thread():
 
 
 def _fork(place):
-    """Imports the code, and splits off a process whenever it is asked to: returns in each of them, with the
-    code."""
+    """The fork server: imports the code and forks on request. Returns the code, in each child."""
     try:
         code = source.load(place)
         if isinstance(code, type) and issubclass(code, models.TorchModel):
@@ -289,7 +288,7 @@ def _reads_trial_variables() -> bool:
 
 
 def _is_alone():
-    """Whether this process has no threads, also none of libraries: they are not copied, nor is what they hold."""
+    """Whether this process is single-threaded, native threads included, and so safe to fork."""
     tasks = pathlib.Path("/proc/self/task")
     names = [(task / "comm").read_text().strip() for task in tasks.glob("*")] or threading.enumerate()
     # That of an allocator, which pandas brings along, knows how to be copied.
@@ -297,7 +296,7 @@ def _is_alone():
 
 
 def print_error(error):
-    """An error, without the lines of this package."""
+    """Prints a traceback without this package's leading frames."""
     trace, own = error.__traceback__, os.path.dirname(os.path.abspath(__file__))
     while trace and trace.tb_next and trace.tb_frame.f_code.co_filename.startswith(own):
         trace = trace.tb_next
