@@ -4,7 +4,7 @@ use mimalloc::MiMalloc;
 use std::process::ExitCode;
 use wallaby::Registry;
 
-/// Training allocates memory for every operation; see `docs/decisions/memory.md`.
+/// Training allocates memory for every operation; see `docs/design/training.md`.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
