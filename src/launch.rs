@@ -129,7 +129,8 @@ fn parsed(path: &Path, overrides: &[String], registry: &Registry) -> Result<Stud
             error.as_bytes()[..error.utf8_error().valid_up_to()].split(|b| *b == b'\n').count();
         Error::NotUtf8 { path: path.to_owned(), line }
     })?;
-    StudyFile::parse(&text, &name, overrides, &families).map_err(Error::Mistakes)
+    let file = StudyFile::parse(&text, &name, overrides, &families);
+    file.map_err(|mistakes| Error::Mistakes(mistakes.with_source(&text)))
 }
 
 fn no_study_file(path: &Path, source: std::io::Error) -> Error {

@@ -11,6 +11,7 @@ mod canonical;
 mod constraints;
 mod data_section;
 mod domains;
+mod excerpt;
 pub(crate) mod field;
 mod json_tree;
 mod line_index;
@@ -29,6 +30,7 @@ mod search_section;
 pub(crate) mod section;
 mod study_section;
 mod summary;
+mod synonyms;
 mod syntax;
 pub(crate) mod toml_tree;
 
@@ -121,7 +123,7 @@ impl StudyFile {
         let place = self.places.get(key).copied().unwrap_or(Origin::File);
         match place {
             Origin::File => format!("{}: data.{key}: ", self.file),
-            Origin::Line(line) => format!("{}:{line}: data.{key}: ", self.file),
+            Origin::Line(line, _) => format!("{}:{line}: data.{key}: ", self.file),
             Origin::Override => format!("--set data.{key}: "),
             given => format!("{given}: data.{key}: "),
         }

@@ -36,15 +36,16 @@ const SECTIONS: Sections = &[
         "cluster",
         &[
             ("secret_file", "The file with the cluster's secret"),
-            ("seeds", "The addresses of some nodes, host:port, separated by commas"),
+            ("seeds", "Seed node addresses, host:port, comma-separated"),
             (
                 "voters",
-                "How many nodes vote in a new cluster, which begins when so many are there; 3 if absent",
+                "Number of voters in a new cluster, which bootstraps once that many nodes are up; \
+                 default: 3",
             ),
-            ("replicas", "How many nodes hold each partition; 2 if absent"),
+            ("replicas", "Replicas of each partition; default: 2"),
             (
                 "replace_after",
-                "A node that votes and has been gone for so long is replaced by another one; 10m if absent",
+                "How long a voter may be down before another node replaces it; default: 10m",
             ),
         ],
     ),
@@ -53,64 +54,66 @@ const SECTIONS: Sections = &[
         &[
             (
                 "name",
-                "The node's name; if absent, the host's name. It may have the number of the folder in it, \
-                 as `data` may",
+                "The node's name; default: the hostname. Here and in `data`, an n in braces \
+                 stands for the number of the node's folder",
             ),
-            ("data", "The folder for everything that the node stores"),
+            ("data", "The node's data folder"),
             ("listen", "The address to listen on, host:port, for TCP and UDP"),
             (
                 "advertise",
-                "The address at which others reach the node; if absent, that of `listen`; \":7701\" \
-                 means the host's name and this port",
+                "The address at which other nodes reach this one; default: `listen`. \":7701\" \
+                 means the hostname with this port",
             ),
-            ("slots", "How many units run at once; if absent, one for each core or card"),
+            ("slots", "Number of concurrent units; default: one per CPU core or GPU"),
             (
                 "device",
-                "What computes: cpu, wgpu, cuda, or auto for the best there is; cpu if absent",
+                "The training device: cpu, wgpu, cuda, or auto for the best available; default: \
+                 cpu",
             ),
             (
                 "metrics",
-                "The address, host:port, at which anybody may read GET /metrics without encryption; \
-                 if absent, only `listen` answers it",
+                "The address, host:port, that serves GET /metrics without TLS or authentication; \
+                 by default only `listen` serves it",
             ),
             (
                 "web",
-                "The address, host:port, of pages for a browser, for those whom `wallaby user` adds; if absent, \
-                 there are none",
+                "The address, host:port, of the dashboard and REST API, for users added with \
+                 `wallaby user`; default: disabled",
             ),
             (
                 "web_advertise",
-                "The address, host:port, at which browsers reach these pages, or host:from-to for one of these \
-                 ports; if absent, the host of `advertise` and the port of `web`",
+                "The address, host:port, at which browsers reach the dashboard, or host:from-to \
+                 for a port in that range; default: the host of `advertise` and the port of `web`",
             ),
             (
                 "web_certificate",
-                "The certificate for these pages, in PEM; without one they are not encrypted",
+                "The dashboard's TLS certificate, in PEM; without one it uses plain HTTP",
             ),
-            ("web_key", "Its key"),
+            ("web_key", "The private key of `web_certificate`"),
             (
                 "memory",
-                "How much memory the node may take, for example 4GB; if absent, 3/4 of what its \
-                 container or its machine has",
+                "The node's memory limit, such as 4GB; default: 3/4 of the container's or \
+                 machine's memory",
             ),
             (
                 "python",
-                "The interpreter for programs of users, such as /usr/bin/python3; if absent, the node runs \
-                 no programs of users",
+                "The Python interpreter for user code, such as /usr/bin/python3; without it the \
+                 node runs no user code",
             ),
             (
                 "user",
-                "The number of the first of 1000 users that run them, one for each submitter; if absent, 60000 if \
-                 the node runs as root, else they run as the node's own user",
+                "The first of 1000 UIDs that run user code, one per submitter; default: 60000 if \
+                 the node runs as root, else the node's own user",
             ),
             (
                 "env",
-                "Environment variables that programs inherit from the node, such as HF_TOKEN,WANDB_*",
+                "Environment variables that user code inherits from the node, such as \
+                 HF_TOKEN,WANDB_*",
             ),
             (
                 "cache",
-                "The folder for their home directories and download caches; default: inside `data`, or \
-                 /var/cache/wallaby if they run as other users",
+                "The folder for the home directories and download caches of user code; default: \
+                 inside `data`, or /var/cache/wallaby if it runs as other users",
             ),
         ],
     ),
@@ -439,7 +442,7 @@ fn path(
     let field = section.require(key, expected, report);
     let read = |field: Field<'_>| {
         let text = field.text(expected, report)?;
-        let of_file = matches!(field.node.origin, Origin::Line(_) | Origin::File);
+        let of_file = matches!(field.node.origin, Origin::Line(..) | Origin::File);
         Some(if of_file { folder.join(text) } else { PathBuf::from(text) })
     };
     field.and_then(read).unwrap_or_default()

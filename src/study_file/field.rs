@@ -4,6 +4,7 @@
 use super::nearest::nearest;
 use super::node::{Content, Node};
 use super::report::Report;
+use super::synonyms;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 
@@ -125,7 +126,8 @@ impl<'a> Field<'a> {
         if let Some((_, meaning)) = words.iter().find(|(name, _)| *name == given) {
             return Some(meaning.clone());
         }
-        let hint = nearest(given, names.clone()).map(|word| format!("{word:?}"));
+        let usual = synonyms::ours(given, names.clone()).filter(|it| !it.contains('.'));
+        let hint = usual.or_else(|| nearest(given, names.clone())).map(|word| format!("{word:?}"));
         let names: Vec<&str> = names.collect();
         self.wrong_with_hint(format!("expected one of {}", names.join(", ")), hint, report);
         None

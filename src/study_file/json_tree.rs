@@ -110,7 +110,8 @@ mod tests {
             ("{\"a\": 1", 1, "`{\"a\": 1`: unterminated object; expected JSON"),
         ];
         for (text, line, words) in cases {
-            assert_eq!(parse(text), Err((Origin::Line(line), words.to_owned())), "{text:?}");
+            let (origin, found) = parse(text).unwrap_err();
+            assert_eq!((origin.to_string(), &*found), (format!("line {line}"), words), "{text:?}");
         }
     }
 

@@ -14,7 +14,7 @@ impl LineIndex {
     /// The line that holds the byte at `place`.
     pub(super) fn origin(&self, place: usize) -> Origin {
         let line = self.0.partition_point(|start| *start <= place);
-        Origin::Line(u32::try_from(line).unwrap_or(u32::MAX))
+        Origin::Line(u32::try_from(line).unwrap_or(u32::MAX), place)
     }
 }
 
@@ -25,7 +25,7 @@ mod tests {
     #[test]
     fn a_line_break_belongs_to_the_line_it_ends() {
         let index = LineIndex::of("ab\n\nc");
-        let lines = [0, 2, 3, 4, 99].map(|place| index.origin(place));
-        assert_eq!(lines, [1, 1, 2, 3, 3].map(Origin::Line));
+        let lines = [0, 2, 3, 4, 99].map(|place| index.origin(place).to_string());
+        assert_eq!(lines, [1, 1, 2, 3, 3].map(|line| format!("line {line}")));
     }
 }

@@ -1,9 +1,12 @@
 //! A mistake in a study file, and all of them together. Words only: finding them is the
 //! checker's affair.
 
+use super::excerpt::excerpt;
 use super::node::Origin;
 use std::fmt;
 use thiserror::Error;
+
+pub(super) const UNKNOWN_KEY: &str = "unknown key";
 
 /// One thing to mend: where, what stands there, and what was expected.
 ///
@@ -17,13 +20,15 @@ pub struct Mistake {
     pub(super) value: Option<String>,
     pub(super) problem: String,
     pub(super) hint: Option<String>,
+    /// The source line, with carets.
+    pub(super) excerpt: Option<String>,
 }
 
 impl Mistake {
     /// The line of the file, from 1; `None` for an override and for what is missing altogether.
     pub fn line(&self) -> Option<u32> {
         match self.origin {
-            Origin::Line(line) => Some(line),
+            Origin::Line(line, _) => Some(line),
             _ => None,
         }
     }
@@ -38,7 +43,7 @@ impl fmt::Display for Mistake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.origin {
             Origin::File => write!(f, "{}: ", self.file)?,
-            Origin::Line(line) => write!(f, "{}:{line}: ", self.file)?,
+            Origin::Line(line, _) => write!(f, "{}:{line}: ", self.file)?,
             Origin::Override => f.write_str("--set ")?,
             given => write!(f, "{given}: ")?,
         }
@@ -48,10 +53,8 @@ impl fmt::Display for Mistake {
             (None, true) => {}
         }
         f.write_str(&self.problem)?;
-        match &self.hint {
-            Some(hint) => write!(f, "; did you mean {hint}?"),
-            None => Ok(()),
-        }
+        self.hint.iter().try_for_each(|hint| write!(f, "; did you mean {hint}?"))?;
+        self.excerpt.iter().try_for_each(|excerpt| write!(f, "\n{excerpt}"))
     }
 }
 
@@ -60,6 +63,17 @@ impl fmt::Display for Mistake {
 pub struct Mistakes(pub(super) Vec<Mistake>);
 
 impl Mistakes {
+    /// Shows each with its line of `text`, the file that was parsed.
+    pub(crate) fn with_source(mut self, text: &str) -> Self {
+        for mistake in &mut self.0 {
+            let Origin::Line(line, at) = mistake.origin else { continue };
+            let is_about_key = mistake.problem.starts_with(UNKNOWN_KEY);
+            let key = mistake.key.rsplit('.').next().filter(|_| is_about_key);
+            mistake.excerpt = excerpt(text, line, at, key);
+        }
+        self
+    }
+
     /// The mistakes, in the order of their lines, those of overrides last.
     pub fn iter(&self) -> impl Iterator<Item = &Mistake> {
         self.0.iter()

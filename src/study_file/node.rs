@@ -9,8 +9,8 @@ use std::fmt;
 pub(crate) enum Origin {
     /// Nowhere in particular: something that is missing from the file.
     File,
-    /// A line of the file, from 1.
-    Line(u32),
+    /// A line of the file, from 1, and the byte of the file.
+    Line(u32, usize),
     /// An override of the command line.
     Override,
     /// The flag of the command line for this key.
@@ -23,7 +23,7 @@ impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Origin::File => f.write_str("the file"),
-            Origin::Line(line) => write!(f, "line {line}"),
+            Origin::Line(line, _) => write!(f, "line {line}"),
             Origin::Override => f.write_str("--set"),
             Origin::Flag(key) => write!(f, "--{}", key.replace('_', "-")),
             Origin::Variable(section, key) => {

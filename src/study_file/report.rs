@@ -27,7 +27,7 @@ impl Report {
         hint: Option<String>,
     ) {
         let (file, key, problem) = (self.file.clone(), key.to_owned(), problem.into());
-        self.mistakes.push(Mistake { file, origin, key, value, problem, hint });
+        self.mistakes.push(Mistake { file, origin, key, value, problem, hint, excerpt: None });
     }
 
     /// `checked`, if there is no mistake.
@@ -37,7 +37,8 @@ impl Report {
 
     /// The mistakes in the order of their lines.
     pub(crate) fn into_mistakes(mut self) -> Mistakes {
-        self.mistakes.sort_by(|a, b| (a.origin, &a.key).cmp(&(b.origin, &b.key)));
+        let line = |it: &Mistake| it.line().map_or(it.origin, |line| Origin::Line(line, 0));
+        self.mistakes.sort_by(|a, b| (line(a), &a.key).cmp(&(line(b), &b.key)));
         Mistakes(self.mistakes)
     }
 }

@@ -1,9 +1,11 @@
 //! A table of the file: hands out its fields, and reports keys that it does not have.
 
 use super::field::Field;
+use super::mistake::UNKNOWN_KEY;
 use super::nearest::nearest;
 use super::node::{Content, Node, Origin, Table};
 use super::report::Report;
+use super::synonyms;
 
 static EMPTY: Table = Table::new();
 
@@ -15,65 +17,72 @@ pub const SECTIONS: Sections = &[
     (
         "study",
         &[
-            ("name", "The name of the study; if absent, that of its data"),
-            ("seed", "All random numbers follow from it"),
+            ("name", "The study's name; default: the name of its data"),
+            ("seed", "The random seed from which all others are derived"),
         ],
     ),
     (
         "data",
         &[
-            ("path", "A file, a pattern such as `data/*.csv`, a folder or an address"),
+            ("path", "A file, a glob such as `data/*.csv`, a folder or a URL"),
             ("folder", "The base of relative data paths; default: the folder of the study file"),
-            ("target", "The column to predict; numbers count from 0, and -1 is the last column"),
-            ("task", "What to learn; if absent, this follows from the target"),
+            ("target", "The target column, by name or 0-based index; -1 is the last column"),
+            ("task", "The task; default: inferred from the target"),
             (
                 "positive",
-                "The class of two that `precision`, `recall` and `f1` are about; if absent, the last in \
-                 order, such as `1`, `true` or `yes`",
+                "The positive class for binary `precision`, `recall` and `f1`; default: the last \
+                 in sort order, such as `1`, `true` or `yes`",
             ),
-            (
-                "validation",
-                "The share of the rows that models are compared by (0.2 if absent), or a file of them",
-            ),
+            ("validation", "The validation set: a fraction of the rows, or a file; default: 0.2"),
             (
                 "test",
-                "The same for rows that no search sees: the best model is scored by them once",
+                "The test set, likewise. The search never sees it; the best model is evaluated on \
+                 it once",
             ),
-            ("split", "A column that says `train`, `validation` or `test` of each row"),
-            ("time", "A column by which rows are ordered: the latest are held back"),
-            ("group", "A column: rows in which it is the same are not parted"),
-            ("leave_out", "Columns that are not used"),
-            ("kinds", "What columns are, if not what they look like: number, category or date"),
+            ("split", "A column that assigns each row to `train`, `validation` or `test`"),
+            (
+                "time",
+                "A column that orders the rows for a chronological split: the latest are held out",
+            ),
+            (
+                "group",
+                "A column for a grouped split: rows with the same value stay on the same side",
+            ),
+            ("leave_out", "Columns to exclude"),
+            ("kinds", "Overrides of inferred column types: number, category or date"),
             (
                 "missing",
-                "What stands for a missing cell, beside an empty one and words such as `NA`; `[]` takes these as they are",
+                "Missing-value markers besides empty cells and defaults such as `NA`; `[]` \
+                 disables the default markers",
             ),
             (
                 "present",
-                "Words that stand for themselves though they are among those, such as `None`",
+                "Default missing-value markers to treat as ordinary values, such as `None`",
             ),
             (
                 "rare",
-                "A word that comes up less often in the training rows counts as unknown; if absent, 2 to 10 times",
+                "The minimum count of a category in the training rows; rarer ones count as \
+                 unknown. Default: 1 % of those rows, within 2 to 10",
             ),
             (
                 "scaling",
-                "How numbers are scaled: one word (`deviation` if absent), or a table with a word for each column",
+                "Scaling of numeric columns: one method, or a table of methods by column; \
+                 default: `deviation` (z-score)",
             ),
             (
                 "standardize",
                 "Alias: `true` is `scaling = \"deviation\"`, `false` is `scaling = \"none\"`",
             ),
-            ("window", "How many steps of a series an example has; 1 if absent"),
-            ("horizon", "How many steps after its last one the target of an example lies"),
-            ("size", "Height and width to which images are brought"),
+            ("window", "Time series: the number of time steps per example; default: 1"),
+            ("horizon", "Time series: the forecast horizon, in steps after an example's last step"),
+            ("size", "The height and width to which images are resized"),
             (
                 "partitions",
-                "How many partitions the training rows are cut into; if absent, 8, or more for large data",
+                "Number of partitions of the training rows; default: 8, or more for large data",
             ),
-            ("format", "The format; if absent, it is seen from the name or the content"),
-            ("header", "Whether the first line names the columns; if absent, this is noticed"),
-            ("delimiter", "The character between two cells; if absent, it is noticed"),
+            ("format", "The file format; default: detected from the name or content"),
+            ("header", "Whether the first line is a header; default: inferred"),
+            ("delimiter", "The field delimiter; default: inferred"),
             ("quoting", "`false` reads double quotes as ordinary characters; default: `true`"),
             (
                 "encoding",
@@ -84,28 +93,28 @@ pub const SECTIONS: Sections = &[
             ("dates", "A `strftime` format such as `%d/%m/%Y`, or a list; default: inferred"),
         ],
     ),
-    ("model", &[("family", "The kind of model")]),
+    ("model", &[("family", "The model family")]),
     (
         "search",
         &[
-            ("sampler", "How configurations are chosen"),
-            ("policy", "Which trials are stopped early; a table changes its settings"),
-            ("patience", "A trial ends that has not improved for so many epochs"),
-            ("concurrency", "How many trials are under way at once; if absent, twice the slots"),
-            ("space", "The parameters to search"),
-            ("constraints", "Comparisons that every configuration satisfies"),
-            ("first", "Configurations to try first; what they lack is chosen"),
+            ("sampler", "The search algorithm that proposes configurations"),
+            ("policy", "The early-stopping policy (pruner, scheduler); a table sets its options"),
+            ("patience", "Stop a trial after this many epochs without improvement"),
+            ("concurrency", "Number of concurrent trials; default: twice the slots"),
+            ("space", "The hyperparameter search space"),
+            ("constraints", "Constraints on hyperparameters that every configuration must satisfy"),
+            ("first", "Configurations to try first; omitted hyperparameters are sampled"),
             (
                 "known",
-                "Runs, such as `runs/digits-1`, or tables of trials: what came of them is known from \
-                 the beginning",
+                "Warm start from the results of earlier runs, such as `runs/digits-1`, or of \
+                 trial tables",
             ),
             (
                 "order",
-                "`named`: decisions rest on results that a rule names beforehand, so that equal \
-                 studies end equally; `arrival`: on whatever has arrived",
+                "`named`: each decision uses a fixed set of earlier results, so the search is \
+                 deterministic; `arrival`: it uses whichever results have arrived",
             ),
-            ("lag", "How many of the newest trials a sampler does not wait for"),
+            ("lag", "How many of the latest trials the sampler does not wait for"),
         ],
     ),
     (
@@ -113,11 +122,11 @@ pub const SECTIONS: Sections = &[
         &[
             (
                 "metric",
-                "What ranks the trials; if absent, accuracy, or loss for a regression. Of a list, \
-                 the first ranks, and the best trials in all of them are shown besides",
+                "The metric that ranks trials; default: accuracy, or loss for regression. With a \
+                 list, the first ranks them and the Pareto front is shown too",
             ),
-            ("direction", "What is better; if absent, this follows from the metric"),
-            ("limits", "Comparisons that the metrics of a usable model satisfy"),
+            ("direction", "The direction of optimisation; default: inferred from the metric"),
+            ("limits", "Constraints on metrics that a feasible trial must satisfy"),
             (
                 "epoch",
                 "Which epoch ranks a trial; default: a function's return value, else the best epoch",
@@ -135,16 +144,15 @@ pub const SECTIONS: Sections = &[
     (
         "budget",
         &[
-            ("trials", "How many trials; a grid without it runs every point"),
-            ("epochs", "How many epochs a trial runs if it is not stopped"),
+            ("trials", "Number of trials; without it, a grid search runs every point"),
+            ("epochs", "Epochs per trial, unless it is stopped early"),
             (
                 "wall_clock",
-                "When the study ends at the latest; if absent, there is no limit. Interruptions \
-                 do not count",
+                "The study's wall-clock time limit, excluding interruptions; default: no limit",
             ),
-            ("compute", "The same, for the time that all units took together"),
-            ("target", "The study ends when a trial reaches this value of the metric"),
-            ("stall", "How long a unit may make no progress before it is given up, at most a day"),
+            ("compute", "The limit on compute time, summed over all units; default: no limit"),
+            ("target", "Stop the study when a trial reaches this value of the metric"),
+            ("stall", "How long a unit may make no progress before it is aborted; at most a day"),
             ("trial_timeout", "A trial fails once it has trained for this long; default: no limit"),
             (
                 "grace_period",
@@ -177,20 +185,25 @@ pub const SECTIONS: Sections = &[
     (
         "run",
         &[
-            ("slots", "How many units run at once; if absent, one for each core or graphics card"),
+            ("slots", "Number of concurrent units; default: one per CPU core or GPU"),
             (
                 "device",
-                "What computes: the processor, graphics cards through WebGPU or CUDA, or `auto`, the best there is",
+                "The training device: the CPU, GPUs through WebGPU or CUDA, or `auto` for the \
+                 best available",
             ),
-            ("order", "In which order a trial visits the partitions"),
+            ("order", "The order in which a trial visits the partitions"),
             (
                 "memory",
-                "How much memory the run may take; if absent, 3/4 of what its container or its machine has",
+                "The run's memory limit; default: 3/4 of the container's or machine's memory",
             ),
-            ("tensorboard", "Whether the run folder gets files for TensorBoard as the run goes on"),
+            (
+                "tensorboard",
+                "Whether to write TensorBoard event files to the run folder during the run",
+            ),
             (
                 "webhook",
-                "An address that is told by POST when the run ends, pauses or fails, such as one of a chat",
+                "A URL, such as a chat webhook, that receives a POST when the run ends, pauses or \
+                 fails",
             ),
         ],
     ),
@@ -283,11 +296,16 @@ pub(crate) fn refuse_other_sections(root: &Table, report: &mut Report) {
 
 /// Reports `key` as unknown, with the known key or the section that was likely meant.
 pub(crate) fn refuse(key: &str, field: &Field<'_>, known: &[&str], report: &mut Report) {
-    let near = nearest(key, known.iter().copied()).map(str::to_owned);
+    let is_in_file = |name: &&str| {
+        name.split_once('.')
+            .is_none_or(|(it, _)| report.sections.iter().any(|(name, _)| *name == it))
+    };
+    let usual = synonyms::ours(key, known.iter().copied()).filter(is_in_file);
+    let near = usual.or_else(|| nearest(key, known.iter().copied())).map(str::to_owned);
     let hint = near.or_else(|| home_of(key, report.sections)).map(|key| format!("`{key}`"));
     let problem = match hint {
-        Some(_) => "unknown key".to_owned(),
-        None => format!("unknown key, expected one of {}", known.join(", ")),
+        Some(_) => UNKNOWN_KEY.to_owned(),
+        None => format!("{UNKNOWN_KEY}, expected one of {}", known.join(", ")),
     };
     field.wrong_with_hint(problem, hint, report);
 }

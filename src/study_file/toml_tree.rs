@@ -114,18 +114,18 @@ mod tests {
     #[test]
     fn every_value_knows_its_line() {
         let tree = parse("[a]\nb = 1_000\n\n[c.d]\ne = [\n 0x10,\n 'x']\nf.g = 1e-3\n").unwrap();
-        assert_eq!(at(&tree, &["a", "b"]), (Origin::Line(2), "1000".into()));
-        assert_eq!(at(&tree, &["c", "d", "e"]), (Origin::Line(5), "[16, \"x\"]".into()));
-        assert_eq!(at(&tree, &["c", "d", "f", "g"]), (Origin::Line(8), "0.001".into()));
-        assert_eq!(at(&tree, &["a"]).0, Origin::Line(1));
-        assert_eq!(at(&tree, &["c"]).0, Origin::Line(4));
+        assert_eq!(at(&tree, &["a", "b"]), (Origin::Line(2, 8), "1000".into()));
+        assert_eq!(at(&tree, &["c", "d", "e"]), (Origin::Line(5, 25), "[16, \"x\"]".into()));
+        assert_eq!(at(&tree, &["c", "d", "f", "g"]), (Origin::Line(8, 46), "0.001".into()));
+        assert_eq!(at(&tree, &["a"]).0, Origin::Line(1, 0));
+        assert_eq!(at(&tree, &["c"]).0.to_string(), "line 4");
     }
 
     #[test]
     fn an_error_of_syntax_shows_its_line_and_what_was_expected() {
         let told = |text| parse(text).unwrap_err();
         let (origin, words) = told("a = 1\nname == \"p\"\n");
-        assert_eq!(origin, Origin::Line(2));
+        assert_eq!(origin.to_string(), "line 2");
         assert!(words.starts_with("`name == \"p\"`: "), "{words}");
         assert!(words.ends_with("; expected TOML, as in `key = value`"), "{words}");
         let (_, words) = told("{ \"study\": {} }");
@@ -136,7 +136,7 @@ mod tests {
     fn a_key_that_is_given_twice_is_named_with_its_first_place() {
         let told = |text| parse(text).unwrap_err();
         let expected = |key: &str, line| {
-            (Origin::Line(line), format!("key \"{key}\" is given twice, first at line "))
+            (format!("line {line}"), format!("key \"{key}\" is given twice, first at line "))
         };
         for (text, key, first, second) in [
             ("[b]\ne = 1\n[c]\ne = 1\nf = 2\ne = 3\n", "e", 4, 6),
@@ -144,7 +144,12 @@ mod tests {
             ("[b]\n\"e\" = 1\ne = 2\n", "e", 2, 3),
         ] {
             let (origin, words) = expected(key, second);
-            assert_eq!(told(text), (origin, format!("{words}{first}; expected it once")), "{text}");
+            let (found, message) = told(text);
+            assert_eq!(
+                (found.to_string(), message),
+                (origin, format!("{words}{first}; expected it once")),
+                "{text}"
+            );
         }
         let inline = told("a = { low = 1, low = 2 }\n").1;
         assert_eq!(inline, "key \"low\" is given twice; expected it once");
