@@ -17,6 +17,7 @@ mod export;
 mod extend;
 mod fetch;
 mod hashes;
+mod help;
 mod label;
 mod list;
 mod login;
@@ -50,7 +51,7 @@ mod worker;
 use crate::error::Code;
 use crate::recorded::Recorded;
 use crate::report::Past;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 pub(crate) use list::json_of;
 use run_path::{RunPath, lock_run, look_at_run, read_run, report_recovery};
 use std::io::ErrorKind;
@@ -142,13 +143,13 @@ impl Command {
 /// Changes to a study file on the command line.
 #[derive(Debug, Clone, Args)]
 struct Overrides {
-    /// How many units run at once; this does not change the results
+    /// The number of concurrent training units; results do not depend on it
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     slots: Option<u32>,
-    /// The number from which all random numbers follow
+    /// The random seed of the study
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Change a key of the study file, for example --set budget.trials=4
+    /// Override a key of the study file, for example --set budget.trials=4
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_and_value)]
     set: Vec<String>,
 }
@@ -172,20 +173,21 @@ impl Overrides {
 /// How a run shows its progress.
 #[derive(Debug, Clone, Copy, Args)]
 struct Manner {
-    /// Show only the run folder at the end, and errors
+    /// Print only the run folder and errors
     #[arg(long, conflicts_with = "json")]
     quiet: bool,
-    /// Show each event as a line of JSON
+    /// Print each event as a line of JSON
     #[arg(long)]
     json: bool,
-    /// Show a line for each epoch instead of the live view
+    /// Print a line per epoch instead of the live view
     #[arg(long, conflicts_with_all = ["quiet", "json"])]
     plain: bool,
 }
 
 /// Runs the command line of this process with these model families.
 pub fn main(registry: Registry) -> ExitCode {
-    let cli = Cli::parse();
+    let matches = help::grouped(Cli::command()).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     init_logging(cli.command.diagnostics());
     let outcome = match cli.command {
         Command::Run(args) => run::run(&args, &registry),
