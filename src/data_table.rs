@@ -23,7 +23,7 @@ pub(crate) fn data_table(understood: &Understood) -> String {
     if columns.len() > LINES_MAX {
         columns = merged(columns);
     }
-    let head = ["column", "holds", "missing", "becomes"].map(str::to_owned).to_vec();
+    let head = ["column", "values", "missing", "encoding"].map(str::to_owned).to_vec();
     let row = |column: ColumnSummary| {
         let missing = if column.missing > 0 { column.missing.to_string() } else { "-".to_owned() };
         vec![column.name, column.holds, missing, column.becomes]

@@ -55,8 +55,9 @@ fn has_same_code(stored: &Creation, new: &Creation) -> bool {
 fn match_data(prepared: &mut Prepared, stored: &Creation) -> bool {
     // The same partitions can come from data in other units, or with other labels.
     let matches = |it: &Prepared| {
-        let fitted =
-            |creation| facts_of(creation).ok().map(|facts| (facts.problem, facts.transform));
+        let fitted = |creation| {
+            facts_of(creation).ok().map(|facts| (facts.problem, facts.transform.without_reasons()))
+        };
         it.creation.manifest.data().eq(stored.manifest.data())
             && (it.file.data.is_absent() || fitted(&it.creation) == fitted(stored))
     };

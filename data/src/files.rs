@@ -355,12 +355,12 @@ fn folder(file: &DataFile) -> &Path {
     file.path.parent().unwrap_or(Path::new(""))
 }
 
-/// What was noticed: `CSV, ';' between cells, no header`.
+/// What was noticed: `CSV, delimiter ';', no header`.
 impl fmt::Display for Files {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.format())?;
         if let Some(delimiter) = self.delimiter() {
-            write!(f, ", {delimiter:?} between cells")?;
+            write!(f, ", delimiter {delimiter:?}")?;
         }
         if let Some(header) = self.header() {
             f.write_str(if header { ", with a header" } else { ", no header" })?;

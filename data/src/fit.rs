@@ -321,11 +321,11 @@ impl Words {
         match words.len() {
             0 => Becomes::Unused {
                 why: format!(
-                    "no cell comes up {rare} times in the training rows, and free text is not read"
+                    "no value occurs {rare} times in the training rows, and free text is not supported"
                 ),
             },
             1 if different == 1 && !gaps => {
-                Becomes::Unused { why: "it is the same in every training row".to_owned() }
+                Becomes::Unused { why: "constant in the training rows".to_owned() }
             }
             _ => {
                 let words = words.into_iter().map(|(word, _)| word.into_string()).collect();

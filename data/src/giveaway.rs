@@ -74,13 +74,11 @@ impl Giveaway {
             (false, _) => None,
             (_, 0) => self
                 .are_alike()
-                .then(|| "it gives the answer away: it rises and falls with the target".to_owned()),
+                .then(|| "target leakage: perfectly correlated with the target".to_owned()),
             (_, 1) => None,
             // Many values may go with one class each by chance, or by right.
             (_, classes) if self.classes.len() > 2 * classes => None,
-            _ => {
-                Some("it gives the answer away: each of its values goes with one class".to_owned())
-            }
+            _ => Some("target leakage: each value belongs to one class".to_owned()),
         }
     }
 }

@@ -83,7 +83,7 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
     }
     let is_used = |kind: &Kind| !matches!(kind, Kind::Unused(_));
     if !kinds.iter().any(is_used) && spec.horizon == 0 {
-        // A single column of numbers is worth a try, even if it counts the rows.
+        // A single column of numbers is worth a try, even if a row counter.
         for (kind, seen) in kinds.iter_mut().zip(&look.columns) {
             if *kind == Kind::Unused(COUNTS.to_owned()) && seen.head.name != target.head.name {
                 *kind = Kind::Number;
@@ -94,7 +94,7 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
 }
 
 /// Why a column of numbers is not used that only says which row it is.
-const COUNTS: &str = "it counts the rows";
+const COUNTS: &str = "a row counter";
 
 /// Numbers or dates that are categorical because there is other text among them.
 fn of_words_among_numbers(kind: &Kind, seen: &Seen) -> Option<String> {
@@ -125,7 +125,7 @@ fn kind(spec: &DataSpec, look: &Look, at: usize, mistakes: &mut Vec<Mistake>) ->
     let (seen, roles) = (&look.columns[at], &look.roles);
     let unused = |why: &str| Kind::Unused(why.to_owned());
     if roles.left_out.contains(&at) {
-        return unused("left out by the study");
+        return unused("in data.leave_out");
     }
     match spec.kinds.get(&seen.head.name) {
         Some(KindName::Category) => return Kind::Category,
@@ -142,12 +142,12 @@ fn kind(spec: &DataSpec, look: &Look, at: usize, mistakes: &mut Vec<Mistake>) ->
     let share = |cells: u64| cells as f64 / seen.filled() as f64;
     match seen.head.form {
         Form::Image(size) => Kind::Image(size),
-        _ if roles.group == Some(at) => unused("it only says which rows belong together"),
-        _ if roles.split == Some(at) => unused("it only says what rows are for"),
-        _ if seen.filled() == 0 => unused("it is empty"),
-        _ if seen.is_constant() && seen.missing == 0 => unused("it is the same in every row"),
+        _ if roles.group == Some(at) => unused("the group column"),
+        _ if roles.split == Some(at) => unused("the split column"),
+        _ if seen.filled() == 0 => unused("empty"),
+        _ if seen.is_constant() && seen.missing == 0 => unused("constant"),
         _ if seen.counts_rows && seen.numbers > counted_from(seen.first) => unused(COUNTS),
-        _ if is_index(&look.columns, at) => unused("it is the index of the table"),
+        _ if is_index(&look.columns, at) => unused("the row index"),
         _ if seen.holds_codes() => Kind::Category,
         _ if seen.is_mostly_numbers() => {
             mistakes.extend(odd_cells(seen, Expected::Numbers, &words_for(seen)));

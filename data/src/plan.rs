@@ -89,8 +89,8 @@ impl DataSpec {
         let Fitted { mut transform, target_scaling, giveaways } = fitted;
         remarks.extend(giveaways.iter().map(|name| {
             format!(
-                "column {name} gives the answer away and is left out; if rows to predict for have it \
-                 too, data.kinds.{} uses it",
+                "column {name} leaks the target and is excluded; if it is known at prediction time, \
+                 data.kinds.{} uses it",
                 key(name)
             )
         }));
@@ -245,10 +245,10 @@ impl DataPlan {
     fn target_becomes(&self, past: Option<&Column>) -> String {
         let task = match &self.problem.task {
             Task::Classification { labels } => format!("the target: {} classes", labels.len()),
-            Task::Regression | Task::Own => "the target: a number".to_owned(),
+            Task::Regression | Task::Own => "the target: numeric".to_owned(),
         };
         match past {
-            Some(_) => format!("{task}; its past is an input"),
+            Some(_) => format!("{task}; its history is an input"),
             None => task,
         }
     }
@@ -287,7 +287,7 @@ fn holds(seen: &crate::seen::Seen, parser: &Parser) -> String {
     };
     match seen.head.form {
         Form::Image(size) => format!("images of {size}"),
-        _ if seen.filled() == 0 => "nothing".to_owned(),
+        _ if seen.filled() == 0 => "no values".to_owned(),
         _ if seen.holds_codes() => {
             format!("codes, such as {:?}", shortened(&seen.first_texts.cells[0].cell))
         }
@@ -295,9 +295,9 @@ fn holds(seen: &crate::seen::Seen, parser: &Parser) -> String {
             dates(seen, parser)
         }
         _ if 2 * seen.numbers > seen.filled() => range(),
-        _ if 2 * seen.flags > seen.filled() => "true or false".to_owned(),
+        _ if 2 * seen.flags > seen.filled() => "booleans".to_owned(),
         _ => match seen.first_texts.cells.first() {
-            Some(first) => format!("words, such as {:?}", shortened(&first.cell)),
+            Some(first) => format!("strings, such as {:?}", shortened(&first.cell)),
             None => "numbers, dates and others".to_owned(),
         },
     }
@@ -319,17 +319,21 @@ fn dates(seen: &crate::seen::Seen, parser: &Parser) -> String {
 /// What becomes of a column, in a few words.
 fn becomes(becomes: &Becomes) -> String {
     let with_gaps = |text: String, gaps: bool| match gaps {
-        true => format!("{text}, and whether it is missing"),
+        true => format!("{text}, with a missing indicator"),
         false => text,
     };
     match becomes {
-        Becomes::Number { gaps, .. } => with_gaps("a number".to_owned(), *gaps),
+        Becomes::Number { gaps, .. } => with_gaps("numeric".to_owned(), *gaps),
         Becomes::Date { gaps, cycles, .. } => {
-            let cycles = cycles.iter().map(|cycle| format!(", its place in the {cycle:?}"));
-            with_gaps(format!("a date{}", cycles.collect::<String>().to_lowercase()), *gaps)
+            let cycles = cycles.iter().map(|cycle| format!(" + {cycle:?}").to_lowercase());
+            let cycles = Some(cycles.collect::<String>()).filter(|it| !it.is_empty());
+            with_gaps(
+                format!("timestamp{}", cycles.map(|it| it + " cycle").unwrap_or_default()),
+                *gaps,
+            )
         }
         Becomes::Category { words } => {
-            format!("one of {} words, or another", grouped(words.len() as u64))
+            format!("categorical, {} levels", grouped(words.len() as u64))
         }
         Becomes::Image { .. } => "pixels".to_owned(),
         Becomes::Unused { why } => format!("unused: {why}"),

@@ -58,14 +58,14 @@ fn a_table_as_it_is_becomes_numbers_and_categories() {
     });
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert_eq!(becomes(&plan, "id"), "unused: it counts the rows");
-    assert_eq!(becomes(&plan, "size"), "a number, and whether it is missing");
-    assert_eq!(becomes(&plan, "colour"), "one of 3 words, or another");
-    assert_eq!(becomes(&plan, "since"), "a date, its place in the year, its place in the week");
-    assert_eq!(becomes(&plan, "same"), "unused: it is the same in every row");
-    assert_eq!(becomes(&plan, "empty"), "unused: it is empty");
+    assert_eq!(becomes(&plan, "id"), "unused: a row counter");
+    assert_eq!(becomes(&plan, "size"), "numeric, with a missing indicator");
+    assert_eq!(becomes(&plan, "colour"), "categorical, 3 levels");
+    assert_eq!(becomes(&plan, "since"), "timestamp + year + week cycle");
+    assert_eq!(becomes(&plan, "same"), "unused: constant");
+    assert_eq!(becomes(&plan, "empty"), "unused: empty");
     assert_eq!(becomes(&plan, "y"), "the target: 2 classes");
-    assert_eq!(plan.why, "its cells are true or false");
+    assert_eq!(plan.why, "its values are booleans");
     let parts = cut(&plan);
     assert_eq!(parts.len(), 9);
     assert_eq!(parts.iter().map(Partition::rows).sum::<usize>(), 200);
@@ -80,11 +80,7 @@ fn a_column_that_gives_the_answer_away_is_left_out_unless_the_study_names_it() {
     });
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert!(
-        plan.remarks[0].starts_with("column alive gives the answer away"),
-        "{:?}",
-        plan.remarks
-    );
+    assert!(plan.remarks[0].starts_with("column alive leaks the target"), "{:?}", plan.remarks);
     assert_eq!(plan.problem.inputs.numbers, ["a"]);
     let (named, _folder) = plan_of(&text, |spec| {
         spec.kinds = [("alive".to_owned(), KindName::Category)].into();
@@ -129,15 +125,15 @@ fn the_task_follows_from_the_target() {
     let told = |outputs, why: &str| (outputs, why.to_owned());
     assert_eq!(
         task(&|row| (row % 10).to_string()),
-        told(10, "its cells are all whole numbers from 0 to 9")
+        told(10, "its values are all whole numbers from 0 to 9")
     );
-    assert_eq!(task(&|row| (row % 2 * 2 + 2).to_string()), told(2, "its cells are either 2 or 4"));
+    assert_eq!(task(&|row| (row % 2 * 2 + 2).to_string()), told(2, "its values are either 2 or 4"));
     assert_eq!(
         task(&|row| (row % 60 + 18).to_string()),
-        told(1, "its cells are whole numbers from 18 to 77")
+        told(1, "its values are whole numbers from 18 to 77")
     );
-    assert_eq!(task(&|row| format!("{row}.25")), told(1, "its cells are numbers with decimals"));
-    assert_eq!(task(&|row| format!("c{}", row % 5)), told(5, "its cells are 5 different words"));
+    assert_eq!(task(&|row| format!("{row}.25")), told(1, "its values are real numbers"));
+    assert_eq!(task(&|row| format!("c{}", row % 5)), told(5, "it has 5 distinct labels"));
 }
 
 #[test]
@@ -246,7 +242,7 @@ fn rows_without_a_target_are_left_out_and_told() {
 fn an_index_is_no_input_even_with_gaps() {
     let text = table(",a,y", 90, |row| format!("{},{},{}", 2 * row, row % 7, row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
-    assert_eq!(becomes(&plan.unwrap(), "column_0"), "unused: it is the index of the table");
+    assert_eq!(becomes(&plan.unwrap(), "column_0"), "unused: the row index");
 }
 
 #[test]
@@ -254,7 +250,7 @@ fn the_only_column_is_used_though_it_gives_the_answer_away() {
     let text =
         table("celsius,y", 90, |row| format!("{},{}", row % 40, 32.5 + 1.8 * (row % 40) as f64));
     let (plan, _folder) = plan_of(&text, |_| ());
-    assert_eq!(becomes(&plan.unwrap(), "celsius"), "a number");
+    assert_eq!(becomes(&plan.unwrap(), "celsius"), "numeric");
 }
 
 #[test]
@@ -264,8 +260,8 @@ fn dates_and_amounts_are_read_as_people_write_them() {
     });
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert!(becomes(&plan, "day").starts_with("a date"), "{}", becomes(&plan, "day"));
-    assert_eq!(becomes(&plan, "price"), "a number");
+    assert!(becomes(&plan, "day").starts_with("timestamp"), "{}", becomes(&plan, "day"));
+    assert_eq!(becomes(&plan, "price"), "numeric");
     assert_eq!(plan.columns()[1].holds, "numbers from 1100.5 to 1189.5");
 }
 

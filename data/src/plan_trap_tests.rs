@@ -77,9 +77,9 @@ fn one_odd_cell_does_not_take_a_column_from_the_others() {
     let missing = vec!["unknown".to_owned(), "n.n.".to_owned()];
     let (plan, _folder) = plan_of(&text, |spec| spec.missing = Some(missing.clone()));
     let plan = plan.unwrap();
-    assert_eq!(becomes(&plan, "price"), "a number, and whether it is missing");
-    assert_eq!(becomes(&plan, "version"), "a number");
-    assert!(becomes(&plan, "day").starts_with("a date"));
+    assert_eq!(becomes(&plan, "price"), "numeric, with a missing indicator");
+    assert_eq!(becomes(&plan, "version"), "numeric");
+    assert!(becomes(&plan, "day").starts_with("timestamp"));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn what_is_said_of_some_dates_leaves_the_others_as_they_are() {
     let (plan, _folder) = plan_of(&text, |spec| spec.dates = vec!["%d/%m/%Y".to_owned()]);
     let plan = plan.unwrap();
     for column in ["ordered", "paid", "shipped"] {
-        assert!(becomes(&plan, column).starts_with("a date"), "{column}");
+        assert!(becomes(&plan, column).starts_with("timestamp"), "{column}");
     }
 }
 

@@ -35,7 +35,7 @@ pub struct DataSpec {
     pub leave_out: Vec<ColumnRef>,
     /// What columns are, where that is not what they look like.
     pub kinds: BTreeMap<String, KindName>,
-    /// What stands for a missing cell, beside an empty one and the usual words, such as `NA`; if it is
+    /// What stands for a missing cell, beside an empty one and the usual strings, such as `NA`; if it is
     /// empty, these words are words.
     pub missing: Option<Vec<String>>,
     /// Words that stand for themselves, though they are among those for a missing cell.

@@ -36,7 +36,7 @@ pub(crate) fn task(
     let rows = counted(target.missing, "row has", "rows have");
     // Among numbers it is no class.
     let kept = target.missing_word.as_ref().filter(|_| 2 * target.texts > target.filled());
-    let kept = kept.map(|word| format!("data.present = [{word:?}] takes {word:?} for a word"));
+    let kept = kept.map(|word| format!("data.present = [{word:?}] makes {word:?} a label"));
     if target.missing > 0 && target.missing <= target.filled() {
         let kept = kept.as_ref().map_or_else(String::new, |kept| format!("; {kept}"));
         remarks.push(format!("{rows} no target (column {name}) and are left out{kept}"));
@@ -59,10 +59,10 @@ pub(crate) fn task(
     match spec.task {
         Some(TaskKind::Regression) => {
             mistakes.extend(odd_cells(target, Expected::NumbersOrFlags, CLASSES));
-            seen(TaskKind::Regression, "the study says so")
+            seen(TaskKind::Regression, "set by data.task")
         }
         Some(TaskKind::Classification) if labels.is_some() => {
-            seen(TaskKind::Classification, "the study says so")
+            seen(TaskKind::Classification, "set by data.task")
         }
         Some(TaskKind::Classification) => {
             mistakes.push(too_many_labels(target, None));
@@ -76,11 +76,11 @@ pub(crate) fn task(
             Some(task_of_numbers(target, labels))
         }
         None if target.flags == target.filled() => {
-            seen(TaskKind::Classification, "its cells are true or false")
+            seen(TaskKind::Classification, "its values are booleans")
         }
         None => match labels {
             Some(labels) if labels <= LABELS_MAX && 2 * labels <= look.notes.rows.max(4) => {
-                seen(TaskKind::Classification, &format!("its cells are {labels} different words"))
+                seen(TaskKind::Classification, &format!("it has {labels} distinct labels"))
             }
             Some(labels) => {
                 mistakes.push(too_many_labels(target, Some(labels)));
@@ -142,14 +142,14 @@ fn task_of_numbers(target: &Seen, labels: Option<usize>) -> TaskSeen {
     let classes = |why: String| TaskSeen { task: TaskKind::Classification, why };
     let values = |why: String| TaskSeen { task: TaskKind::Regression, why };
     match labels {
-        _ if !target.is_whole => values("its cells are numbers with decimals".to_owned()),
-        Some(2) => classes(format!("its cells are either {low} or {high}")),
+        _ if !target.is_whole => values("its values are real numbers".to_owned()),
+        Some(2) => classes(format!("its values are either {low} or {high}")),
         Some(labels) if labels <= CLASSES_MAX && (0.0..=1.0).contains(&low) => {
             match labels as f64 == high - low + 1.0 {
-                true => classes(format!("its cells are all whole numbers from {low} to {high}")),
+                true => classes(format!("its values are all whole numbers from {low} to {high}")),
                 false => values(format!("there are gaps in its whole numbers up to {high}")),
             }
         }
-        _ => values(format!("its cells are whole numbers from {low} to {high}")),
+        _ => values(format!("its values are whole numbers from {low} to {high}")),
     }
 }

@@ -168,6 +168,16 @@ impl Transform {
         })
     }
 
+    /// The same without the explanations of unused columns, whose wording may change between releases.
+    pub fn without_reasons(mut self) -> Self {
+        for column in &mut self.columns {
+            if let Becomes::Unused { why } = &mut column.becomes {
+                why.clear();
+            }
+        }
+        self
+    }
+
     /// How many columns a model sees.
     pub fn inputs_len(&self) -> usize {
         self.columns.iter().filter(|column| column.is_used()).count()

@@ -44,10 +44,10 @@ fn path_and_target_are_enough_for_a_raw_table() {
     let sandbox = sandbox();
     let checked = sandbox.wallaby(&["check", "study.toml"]).finish().expect(0);
     for words in [
-        "town    words, such as \"Łódź\"",
-        "one of 3 words, or another",
-        "a number, and whether it is missing",
-        "a date, its place in the year",
+        "town    strings, such as \"Łódź\"",
+        "categorical, 3 levels",
+        "numeric, with a missing indicator",
+        "timestamp + year",
         "classification into 2 classes of bought",
         "320 rows to train on, 80 to validate",
     ] {
@@ -55,7 +55,7 @@ fn path_and_target_are_enough_for_a_raw_table() {
     }
     let run =
         sandbox.wallaby(&["run", "study.toml", "--set", "budget.trials=4"]).finish().expect(0);
-    assert!(run.out.contains("one of 3 words, or another"), "{}", run.out);
+    assert!(run.out.contains("categorical, 3 levels"), "{}", run.out);
     let keep = ["predict", "runs/people-1", "--data", "people.csv", "--keep", "id"];
     let answers = sandbox.wallaby(&keep).finish().expect(0).out;
     assert!(answers.starts_with("id,class,probability_no,probability_yes\nP0000,"), "{answers}");

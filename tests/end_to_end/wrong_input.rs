@@ -241,7 +241,7 @@ fn a_study_of_somebody_else_reads_only_what_was_uploaded() {
     let uploads = sandbox.path("uploads").display().to_string();
     let confined = |more: &[&str]| check(more).variable("WALLABY_UPLOADS", &uploads).finish();
     let seen = confined(&[]).expect(0).out;
-    assert!(seen.contains("words, such as") && !seen.contains("images"), "{seen}");
+    assert!(seen.contains("strings, such as") && !seen.contains("images"), "{seen}");
     for setting in [
         "data.path=\"classes.csv\"",
         "data.path=\"uploads\"",
