@@ -52,6 +52,12 @@ class Studies(unittest.TestCase):
         other = wallaby.run(objective, trials=4, seed=1, **ERROR)
         self.assertNotEqual(other.path, first.path)
 
+    def test_a_warm_start_is_found_from_the_working_directory(self):
+        pathlib.Path("old.csv").write_text("x,error\n2.0,0.0\n9.0,49.0\n")
+        settings = {"search.known": ["old.csv"]}
+        first, again = (wallaby.run(objective, trials=2, settings=settings, **ERROR) for _ in range(2))
+        self.assertEqual((len(first.trials), first.path), (2, again.path))
+
     def test_anything_that_can_be_called_is_searched(self):
         def inner(config):
             print("x: 100, error: 0")

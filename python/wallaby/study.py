@@ -286,10 +286,23 @@ class Plan:
         for key, place in self.places.items():
             inside = key != "folder" and "folder" in self.places
             self._table("model")[key] = str(given.resolve() / place) if inside else place
+        document = dict(self.document)
+        for section, key in [("search", "known"), ("data", "validation"), ("data", "test")]:
+            if key in document.get(section, {}):
+                document[section] = {**document[section], key: _from_caller(document[section][key], given)}
         file = given / "study.json"
-        file.write_text(json.dumps(self.document, indent=2, default=_plain) + "\n")
+        file.write_text(json.dumps(document, indent=2, default=_plain) + "\n")
         study = Study(title, cluster) if cluster else Study(folder / title)
         return study, study._continuation(file, budget)
+
+
+def _from_caller(value: Any, given: pathlib.Path) -> Any:
+    """Makes paths absolute that exist in the working directory, and not beside the study file."""
+    if isinstance(value, list):
+        return [_from_caller(item, given) for item in value]
+    if isinstance(value, (str, os.PathLike)) and os.path.exists(value) and not (given / value).exists():
+        return os.path.abspath(value)
+    return value
 
 
 def _listed(value: Union[str, list[str]]) -> list[str]:
