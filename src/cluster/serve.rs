@@ -125,7 +125,7 @@ fn served(config: &NodeConfig) -> Result<Served, Error> {
     ];
     let session_key = Secret::read(&secret).map_err(ClusterError::from)?.derive("browser sessions");
     let client = Client::new(ClusterConfig { seeds, ..config.cluster.clone() })?;
-    let keeps_programs_apart = geteuid().is_root();
+    let keeps_programs_apart = geteuid().is_root() && config.user != Some(0);
     Ok(Served { client: Arc::new(client), variables, session_key, keeps_programs_apart })
 }
 
