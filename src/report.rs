@@ -4,6 +4,7 @@
 
 mod facts;
 mod numbers;
+mod objectives;
 mod parameters;
 mod past;
 mod rungs;
@@ -26,6 +27,7 @@ pub(crate) use view::View;
 
 use facts::{Best, Fact};
 use numbers::short;
+use objectives::ObjectiveResults;
 use parameters::Axis;
 use trials::Trials;
 use units::Units;
@@ -37,8 +39,9 @@ pub(crate) const STYLE: &str = include_str!("report/page/page.css");
 const FRAME: &str = include_str!("report/page/page.html");
 pub(crate) const LIBRARY: &str = include_str!("report/vendor/echarts-5.5.1.min.js");
 const CHOSEN: &str = include_str!("report/page/chosen.js");
+const TABS: &str = include_str!("report/page/tabs.js");
 /// They draw the page, each time anew.
-const SCRIPTS: [&str; 14] = [
+const SCRIPTS: [&str; 16] = [
     include_str!("report/page/data.js"),
     include_str!("report/page/look.js"),
     include_str!("report/page/tables.js"),
@@ -52,6 +55,8 @@ const SCRIPTS: [&str; 14] = [
     include_str!("report/page/rungs.js"),
     include_str!("report/page/lineage.js"),
     include_str!("report/page/timeline.js"),
+    include_str!("report/page/overview.js"),
+    include_str!("report/page/configuration.js"),
     include_str!("report/page/main.js"),
 ];
 
@@ -65,6 +70,10 @@ pub(crate) struct Content {
     maximize: bool,
     /// The other objectives.
     others: Vec<Goal>,
+    /// The results by each of the other objectives, in the same order.
+    other_results: Vec<ObjectiveResults>,
+    /// The trial budget.
+    trials_max: u64,
     epochs: u32,
     facts: Vec<Fact>,
     best: Option<Best>,
@@ -109,7 +118,7 @@ pub(crate) fn json(study: &Study, past: &Past, facts: &Facts, label: Label, view
 
 /// `show(content)` draws the page, or draws it anew.
 pub(crate) fn scripts() -> String {
-    format!("{CHOSEN}\nfunction show(content) {{\n{}}}\n", SCRIPTS.concat())
+    format!("{CHOSEN}\n{TABS}\nfunction show(content) {{\n{}}}\n", SCRIPTS.concat())
 }
 
 fn content(study: &Study, past: &Past, facts: &Facts, label: Label, view: &View) -> Content {
@@ -122,6 +131,8 @@ fn content(study: &Study, past: &Past, facts: &Facts, label: Label, view: &View)
         metric: spec.objective.metric.clone(),
         maximize: spec.objective.direction == Direction::Maximize,
         others: spec.others.iter().map(goal).collect(),
+        other_results: spec.others.iter().map(|it| ObjectiveResults::of(study, it)).collect(),
+        trials_max: study.trials_max(),
         epochs: spec.budget.epochs,
         facts: facts::facts(study, facts, units.slots().len()),
         best: facts::best(study),

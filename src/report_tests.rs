@@ -224,6 +224,23 @@ fn with_several_objectives_the_front_is_told() {
 }
 
 #[test]
+fn the_trial_budget_is_reported() {
+    assert_eq!(shown_with(|spec| spec.budget.trials = Some(7))["trials_max"], 7);
+}
+
+#[test]
+fn each_further_objective_has_its_own_best_trial_and_ranking() {
+    let goal =
+        |metric: &str| Objective { metric: metric.to_owned(), direction: Direction::Maximize };
+    let content = shown_with(|spec| spec.others = vec![goal("train_loss"), goal("unreported")]);
+    let [reported, unreported] = [0, 1].map(|at| &content["other_results"][at]);
+    assert_eq!(reported["ranking"], json!([0, 1]));
+    assert_eq!(reported["best"]["value"], 0.12346);
+    assert_eq!(reported["best"]["config"], json!({"optimizer": "adam"}));
+    assert_eq!(unreported, &json!({"ranking": [0, 1], "best": null, "importance": null}));
+}
+
+#[test]
 fn of_very_many_units_a_brief_view_has_the_longest_of_each_moment_and_all_of_marked_trials() {
     const UNITS: u64 = 20_000;
     let mut past = Past::default();

@@ -29,6 +29,30 @@ ALL_DRAWN = "() => root.dataset.drawn === root.dataset.figures"
 ROLES = {"viewer": 1, "user": 2, "admin": 3}
 DATA = "age,height,group\n" + "".join(f"{i % 97},{i % 13},{'ab'[i % 97 > 48]}\n" for i in range(2_000))
 
+# The error depends only on `rate` and the speed only on `width`. One optimizer always fails.
+SCRIPT = """import sys
+rate, width, optimizer = float(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
+if optimizer == "broken":
+    sys.exit("out of <b>memory</b>")
+print(f"error={rate} speed={1000 - width}")
+"""
+TWO_OBJECTIVES = f"""
+[model]
+command = "{sys.executable} -S script.py {{rate}} {{width}} {{optimizer}}"
+[search]
+sampler = "random"
+[search.space]
+rate = {{ low = 0.1, high = 0.9 }}
+width = {{ low = 1, high = 500 }}
+optimizer = ["adam", "sgd", "lion", "rmsprop", "broken"]
+[objective]
+metric = ["error", "speed"]
+direction = ["minimize", "maximize"]
+[budget]
+trials = 40
+epochs = 1
+"""
+
 
 class Page(unittest.TestCase):
     def setUp(self):
@@ -110,20 +134,20 @@ class Page(unittest.TestCase):
     def test_a_study_is_begun_watched_paused_and_extended(self):
         self.serve()
         page = self.open()
-        page.wait_for_selector("text=There is none yet")
+        page.wait_for_selector("text=No studies yet")
         self.begin_study(page, 60, 20, by_upload=True)
         rows = page.locator("#ranking tbody tr").count()
         page.wait_for_selector(f"#ranking tbody tr >> nth={rows}")
         page.click("text=Pause")
         page.wait_for_selector(".state-paused")
         page.click("#ranking tbody tr >> nth=0")
-        page.fill("[placeholder='a note on this trial']", "a good one")
-        page.press("[placeholder='a note on this trial']", "Enter")
+        page.fill("[placeholder='Trial note']", "a good one")
+        page.press("[placeholder='Trial note']", "Enter")
         page.wait_for_selector("#ranking td:text-is('a good one')")
-        page.click("text=Try it with other values")
+        page.click("text=Enqueue a modified copy")
         page.fill("#try-dropout", "0.125")
         with page.expect_response(lambda answer: answer.url.endswith("/trials")) as tried:
-            page.click("text=Try these values next")
+            page.click("text=Enqueue trial")
         marked = page.evaluate("chosen.get('trials')")
         [was] = json.loads(self.wallaby("trials", "runs/people-1", "--where", f"trial={marked}", "--json"))
         config = tried.value.request.post_data_json["config"]
@@ -143,13 +167,13 @@ class Page(unittest.TestCase):
         page.click("text=people-1")
         page.wait_for_selector(".state-paused")
         page.fill("[name=trials]", "1")
-        page.click("text=Go on with more")
+        page.click("button:text-is('Extend')")
         page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
         study = json.loads(self.wallaby("list", "--json"))[0]
         self.assertEqual((study["state"], study["trials"]), ("ended", 61))
         page.on("dialog", lambda dialog: dialog.accept())
         page.click("text=Delete")
-        page.wait_for_selector("text=There is none yet")
+        page.wait_for_selector("text=No studies yet")
         self.assertFalse((self.folder / "runs/people-1").exists())
 
     def test_a_new_drawing_leaves_its_reader_at_the_same_place(self):
@@ -158,6 +182,7 @@ class Page(unittest.TestCase):
         self.serve()
         page = self.open()
         page.click("text=people-1")
+        page.click("#tab-analysis")
         parallel = page.locator("[aria-label^='Parallel coordinates']")
         parallel.wait_for()
         page.wait_for_function(ALL_DRAWN)
@@ -168,6 +193,7 @@ class Page(unittest.TestCase):
         page.mouse.move(box["x"] + 60, box["y"] + 250, steps=5)
         page.mouse.up()
         page.wait_for_url(re.compile("axis0="))
+        page.click("#tab-trials")
         page.focus("#ranking tbody tr:last-child button")
         where = "[scrollY, document.getElementById('ranking').scrollTop, document.activeElement.ariaLabel]"
         before = page.evaluate(where)
@@ -182,6 +208,100 @@ class Page(unittest.TestCase):
         page.goto(f"{self.root}/studies/people-1#trials=1+x+2&time=a&columns=trial")
         page.wait_for_selector("#compared th:text-is('trial 2')")
         page.wait_for_function(ALL_DRAWN)
+
+    def run_two_objectives(self):
+        """The completed and the failed trials of a finished study, `runs/two-1`."""
+        (self.folder / "script.py").write_text(SCRIPT)
+        (self.folder / "two.toml").write_text(TWO_OBJECTIVES)
+        self.wallaby("run", "two.toml")
+        trials = json.loads(self.wallaby("trials", "runs/two-1", "--json"))
+        failed = [trial for trial in trials if trial["config.optimizer"] == "broken"]
+        return [trial for trial in trials if trial not in failed], failed
+
+    def dashboard_and_report(self, page):
+        """Opens `runs/two-1` in the dashboard and then as the offline report; yields each URL."""
+        for url in (f"{self.root}/studies/two-1", (self.folder / "runs/two-1/report.html").as_uri()):
+            self.load(page, url)
+            yield url
+
+    def load(self, page, url):
+        page.goto("about:blank")
+        page.goto(url)
+        page.wait_for_selector("#best .value")
+        page.wait_for_function(ALL_DRAWN)
+
+    def plot(self, page, title):
+        """The ECharts option of the plot with this title."""
+        option = "it => JSON.parse(JSON.stringify(echarts.getInstanceByDom(it).getOption()))"
+        return page.locator(f"[aria-label^='{title}']").evaluate(option)
+
+    def best_parameters(self, page):
+        return dict(zip(*(page.locator(f"#best {tag}").all_inner_texts() for tag in ("dt", "dd"))))
+
+    def test_the_first_screen_shows_progress_failures_history_and_the_best_trial(self):
+        completed, failed = self.run_two_objectives()
+        rate = min(trial["config.rate"] for trial in completed)
+        self.serve()
+        page = self.open(viewport={"width": 1400, "height": 900})
+        for _ in self.dashboard_and_report(page):
+            for part in ("#progress", "#failures", "[aria-label^='Optimisation history']", "#best", "#tabs"):
+                box = page.locator(part).bounding_box()
+                self.assertLessEqual(box["y"] + box["height"], 900, part)
+            self.assertIn("40 of 40", page.inner_text("#progress"))
+            self.assertIn(f"{len(completed)} completed", page.inner_text("#progress"))
+            self.assertRegex(page.inner_text("#failures"), f"{len(failed)} × .*out of <b>memory</b>")
+            self.assertEqual(list(self.best_parameters(page)), ["optimizer", "rate", "width"])
+            self.assertEqual(self.best_parameters(page)["rate"], f"{rate:.4g}")
+            page.check("#exact")
+            self.assertEqual(float(self.best_parameters(page)["rate"]), rate)
+            page.click("#failures button")
+            self.assertEqual(page.locator("#ranking tbody tr").count(), len(failed))
+
+    def test_tabs_work_by_keyboard_by_link_and_on_a_phone(self):
+        self.run_two_objectives()
+        self.serve()
+        page = self.open(viewport={"width": 400, "height": 800})
+        panels = page.locator("[role=tabpanel]:visible")
+        for url in self.dashboard_and_report(page):
+            page.focus("#tab-trials")
+            for name in ("analysis", "timeline", "configuration", "trials"):
+                page.keyboard.press("ArrowRight")
+                self.assertEqual(panels.get_attribute("id"), name)
+                self.assertIn(f"tab={name}", page.url)
+                self.assertLessEqual(page.evaluate("root.scrollWidth"), 400, name)
+            # A link without a tab opens the one that it configures.
+            for link, name in [
+                ("tab=configuration", "configuration"),
+                ("time=0-9", "timeline"),
+                ("across=rate", "analysis"),
+            ]:
+                self.load(page, f"{url}#{link}")
+                self.assertEqual(panels.get_attribute("id"), name)
+
+    def test_plots_and_the_best_trial_follow_the_selected_objective(self):
+        completed, _ = self.run_two_objectives()
+        speeds = sorted((1000 - trial["config.width"] for trial in completed), reverse=True)
+        self.serve()
+        page = self.open()
+        for _ in self.dashboard_and_report(page):
+            self.assertEqual(self.plot(page, "Hyperparameter importance")["yAxis"][0]["data"][0], "rate")
+            page.select_option("#objective select", label="speed")
+            page.wait_for_function(ALL_DRAWN)
+            self.assertEqual(self.plot(page, "Hyperparameter importance")["yAxis"][0]["data"][0], "width")
+            # The URL holds the objective.
+            self.load(page, page.url)
+            self.assertEqual(page.inner_text("#best .value"), f"{speeds[0]} speed")
+            self.assertEqual(self.best_parameters(page)["width"], str(1000 - speeds[0]))
+            self.assertEqual(page.locator("#ranking tbody td:nth-child(4)").first.inner_text(), str(speeds[0]))
+            for title in ("Optimisation history", "Slice plots: rate", "Parallel coordinates"):
+                values = [point["value"][-1] for point in self.plot(page, title)["series"][0]["data"]]
+                self.assertEqual(sorted((it for it in values if it != "-"), reverse=True), speeds, title)
+            self.assertEqual([x for x, _ in self.plot(page, "Empirical")["series"][0]["data"]], speeds)
+            self.assertEqual(self.plot(page, "Learning curves")["yAxis"][0]["name"], "speed")
+            for across in ("trial", "time"):
+                page.select_option("#overview-plots label:has-text('X axis') select", label=across)
+                line = [value for _, value in self.plot(page, "Optimisation history")["series"][1]["data"]]
+                self.assertEqual((line, line[-1]), (sorted(line), speeds[0]))
 
     def test_a_run_opens_its_page_and_waits_until_its_end_is_read(self):
         (self.folder / "people.toml").write_text('[data]\npath = "people.csv"\ntarget = "group"\n')
@@ -253,8 +373,11 @@ class Page(unittest.TestCase):
         page.fill("#token", token)
         page.click("text=Log in")
         self.begin_study(page, 15, 40, by_upload=True)
+        page.click("#tab-configuration")
         page.fill("[name=tags]", "first, mine")
-        page.click("text=Keep")
+        page.click("#settings button:text-is('Save')")
+        page.wait_for_selector("header .tag >> text=mine")
+        page.click("#tab-trials")
         page.wait_for_function("() => elsewhere?.addresses.length === 2")
         page.click("#ranking tbody tr >> nth=0")
         marked = page.evaluate("chosen.get('trials')")
@@ -265,9 +388,9 @@ class Page(unittest.TestCase):
         page.wait_for_selector(".state-ended", timeout=TRAINING_MILLIS)
         self.shoot(page, "another-node")
         # The data was uploaded to the node that is gone; the cluster has it.
-        page.click("text=Another study like this")
+        page.click("a:text-is('Clone')")
         page.click("#check")
-        page.wait_for_selector("text=no mistakes")
+        page.wait_for_selector("text=The study file is valid")
         self.shoot(page, "copy")
         page.click("#begin")
         page.wait_for_selector("h1:text-is('people-2')")
@@ -281,13 +404,13 @@ class Page(unittest.TestCase):
         page.wait_for_selector(".state-paused")
         page.reload()
         page.click("#ranking tbody tr >> nth=0")
-        weights = [(f"Download its {which} weights", f"{which}.safetensors") for which in ("best", "last")]
-        for button, ending in [("Download as CSV", ".csv"), *weights]:
+        weights = [(f"Download {which} weights", f"{which}.safetensors") for which in ("best", "last")]
+        for button, ending in [("Download CSV", ".csv"), *weights]:
             with page.expect_download() as file:
                 page.click(f"text={button}")
             self.assertTrue(file.value.suggested_filename.endswith(ending))
         page.click("nav >> text=Studies")
-        page.click("tr:has-text('mine') button:text-is('archive')")
+        page.click("tr:has-text('mine') button:text-is('Archive')")
         page.wait_for_selector(".tag >> text=mine", state="detached")
         page.click("text=Log out")
         page.wait_for_selector("#token")
@@ -308,20 +431,20 @@ class Page(unittest.TestCase):
         page.click("text=Log in")
         page.fill("#add [name=name]", "bob")
         page.fill("#add [name=days]", "3")
-        page.click("text=Make a token")
+        page.click("text=Create token")
         page.wait_for_selector("#users td:text-is('bob')")
         # The keyboard stays where it is while the page changes.
         page.focus("#nodes td button")
         self.await_change(page)
-        self.assertEqual(page.evaluate("document.activeElement.textContent"), "drain")
+        self.assertEqual(page.evaluate("document.activeElement.textContent"), "Drain")
         page.wait_for_function("() => elsewhere?.addresses.length === 2")
-        page.wait_for_selector("text=3 of 3 are there")
+        page.wait_for_selector("text=3 of 3 voters online")
         # As a computer without power, it closes no connection.
         nodes[leader["web"]].send_signal(signal.SIGSTOP)
         self.addCleanup(nodes[leader["web"]].kill)
         page.wait_for_url(lambda url: not url.startswith(leader["web"]) and "session" not in url)
-        page.wait_for_selector(f"#nodes tr:has-text('{leader['name']}') button:text-is('remove')")
-        page.wait_for_selector("text=2 of 3 are there; if one of them fails")
+        page.wait_for_selector(f"#nodes tr:has-text('{leader['name']}') button:text-is('Remove')")
+        page.wait_for_selector("text=2 of 3 voters online; one more failure loses quorum")
         self.shoot(page, "admin")
 
     def test_users_of_a_cluster_may_what_their_role_says(self):
@@ -348,12 +471,15 @@ class Page(unittest.TestCase):
         page.goto(f"{self.root}/studies/people")
         page.fill("#token", "a wrong one")
         page.click("text=Log in")
-        page.wait_for_selector("text=This token is not known")
+        page.wait_for_selector("text=Invalid or expired token")
         page.fill("#token", tokens["viewer"])
         page.click("text=Log in")
         page.wait_for_selector("text=ann-viewer (viewer)")
         page.wait_for_selector("#ranking tbody tr")
         self.assertFalse(page.is_visible("text=Pause"))
+        page.click("#tab-configuration")
+        page.wait_for_selector("#facts dt")
+        self.assertFalse(page.is_visible("#settings"))
         self.shoot(page, "viewer")
         page.context.clear_cookies()
         page.reload()

@@ -28,18 +28,24 @@ pub(super) struct Best {
     config: BTreeMap<String, String>,
 }
 
+impl Best {
+    /// `trial` at its best epoch, where the objective was `value`.
+    pub(super) fn of(trial: &Trial, value: f64) -> Option<Self> {
+        let metrics = best_result(trial).map(|result| result.metrics.clone()).unwrap_or_default();
+        Some(Self {
+            trial: trial.id.0,
+            epoch: trial.best?.epoch.0,
+            value: short(value),
+            metrics: metrics.into_iter().map(|(name, value)| (name, short(value))).collect(),
+            config: trial.config.iter().map(|(name, v)| (name.clone(), v.to_string())).collect(),
+        })
+    }
+}
+
 /// The best trial at its best epoch; `None` while no epoch is validated.
 pub(super) fn best(study: &Study) -> Option<Best> {
     let (id, best) = study.best()?;
-    let trial = study.trial(id)?;
-    let metrics = best_result(trial).map(|result| result.metrics.clone()).unwrap_or_default();
-    Some(Best {
-        trial: id.0,
-        epoch: best.epoch.0,
-        value: short(best.value),
-        metrics: metrics.into_iter().map(|(name, value)| (name, short(value))).collect(),
-        config: trial.config.iter().map(|(name, v)| (name.clone(), v.to_string())).collect(),
-    })
+    Best::of(study.trial(id)?, best.value)
 }
 
 /// The facts about a study, those first that are asked for first.
@@ -93,7 +99,7 @@ fn set_up(study: &Study, data: &Facts) -> Vec<Fact> {
     vec![
         ("epochs of a trial", budget.epochs.to_string()),
         ("partitions", manifest.partitions.len().to_string()),
-        ("rows", format!("{rows} to train on, {} to validate", manifest.validation.rows)),
+        ("rows", format!("{rows} training, {} validation", manifest.validation.rows)),
         ("task", task(data)),
         ("model", models.families().collect::<Vec<_>>().join(", ")),
         ("searched", format!("{} parameters", search.space.len())),
@@ -111,7 +117,7 @@ fn task(data: &Facts) -> String {
             format!("classification: {features} features, {} classes", labels.len())
         }
         Task::Regression => format!("regression: {features} features"),
-        Task::Own => "that of the program".to_owned(),
+        Task::Own => "defined by user code".to_owned(),
     }
 }
 

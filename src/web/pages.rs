@@ -23,8 +23,7 @@ const CLUSTER: (&str, &str) =
 const STUDY: &str = include_str!("pages/study.js");
 const STYLE: &str = include_str!("pages/pages.css");
 
-const NO_STUDY: &str =
-    "<main><h1>There is no such study</h1><p><a href=\"/\">All studies</a></p></main>";
+const NO_STUDY: &str = "<main><h1>Study not found</h1><p><a href=\"/\">All studies</a></p></main>";
 
 /// What a page has in addition to the report.
 const LOOK: &str = "<link rel=\"stylesheet\" href=\"/pages.css\">";

@@ -53,12 +53,12 @@ fn whoever_hovers_clicks_sorts_and_zooms_is_answered() {
         said("curve").starts_with(&curve) && said("curve").contains("accuracy by epoch: "),
         "{shown:?}"
     );
-    for name in ["parallel", "over-time", "against"] {
+    for name in ["history", "parallel", "over-time", "against"] {
         assert!(said(name).starts_with("trial "), "{name}: {:?}", said(name));
     }
     assert!(said("over-time").contains("epoch 1: "), "{:?}", said("over-time"));
     assert!(said("unit").starts_with(said("unit-head")), "{:?}", said("unit"));
-    for part in ["loss ", "slot ", " ms from ", "try 1 (term ", "attempt "] {
+    for part in ["loss ", "slot ", " ms from ", "attempt 1 (term ", "assignment "] {
         assert!(said("unit").contains(part), "{part:?} is not in {:?}", said("unit"));
     }
     assert_eq!(said("unit-marked"), said("unit-trial"));
@@ -67,8 +67,8 @@ fn whoever_hovers_clicks_sorts_and_zooms_is_answered() {
         assert_eq!(said(name), "true", "{name}");
     }
     assert_eq!((said("sorted"), said("sorted-down")), ("0 1 2 3 4 5", "5 4 3 2 1 0"));
-    let described = "Learning curves | Parallel coordinates | Objective as the study goes on | Distribution | \
-                     Each parameter against the objective: learning_rate | Hop timeline";
+    let described = "Optimisation history | Learning curves | Parallel coordinates | \
+                     Empirical distribution (EDF) | Slice plots: learning_rate | Timeline";
     assert_eq!(said("described"), described);
     assert_eq!(shown.number("data-head-cells"), 7);
 }
@@ -128,6 +128,7 @@ fn failed_tries_and_failed_trials_are_shown() {
     assert_whole(&shown, 6);
     assert!(shown.document.contains("class=\"failed\""));
     assert!(shown.document.contains(">failed: "), "the reason stands in the cell");
+    assert!(shown.document.contains("id=\"failures\" class=\"has-failures\""));
 }
 
 #[test]

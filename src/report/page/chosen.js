@@ -28,11 +28,13 @@ let rowsSeen = 0;
 // What listens to something outside of a drawing stops with it.
 let drawing = new AbortController();
 
+const DRAWN_PARTS = ["overview-plots", "objective", "ranking", "analysis", "timeline", "facts", "search-space", "fixed", "metrics"];
+
 // Takes away what was drawn last.
 function clear() {
   drawing.abort();
   drawing = new AbortController();
   document.querySelectorAll("[_echarts_instance_]").forEach(element => echarts.getInstanceByDom(element)?.dispose());
-  for (const id of ["facts", "best", "ranking", "figures"]) document.getElementById(id).replaceChildren();
+  for (const id of DRAWN_PARTS) document.getElementById(id).replaceChildren();
   root.dataset.drawn = 0;
 }

@@ -34,6 +34,6 @@ function comparedRows() {
   const came = trial => (trials.from[trial] ? `trial ${trials.from[trial][0]} after epoch ${trials.from[trial][1]}` : "–");
   return [
     ...columns().filter(column => !column.marks).map(({ head, text }) => [head, text]),
-    ...(Object.keys(trials.from).length ? [["went on from", came]] : []),
+    ...(Object.keys(trials.from).length ? [["continued from", came]] : []),
   ];
 }

@@ -85,7 +85,7 @@ function picture(x, y, known) {
 function contour() {
   const [x, y] = [parameters[across], parameters[upwards]];
   const known = drawingOrder().filter(trial =>
-    trials.objective[trial] !== null && x.at[trial] !== null && y.at[trial] !== null);
+    objective.values[trial] !== null && x.at[trial] !== null && y.at[trial] !== null);
   const image = picture(x, y, known);
   const place = (parameter, trial) => parameter.at[trial] + (parameter.range === "choice" ? jitter(trial) : 0);
   const dot = trial => ({
@@ -119,16 +119,16 @@ function parameterChoice(label, at, choose) {
 
 function showContour() {
   if (parameters.length < 2 || ranked.length < CONTOUR_TRIALS_MIN) return;
-  const { frame, controls } = section("Two parameters together",
-    "A dot for each trial with a result. Behind them the mean rank of the trials nearby, paler where there are few.");
+  const { frame, controls } = section("Contour plot",
+    `One point per trial. The shading is the mean rank of nearby trials by ${objective.metric}, paler where there are few.`, { isHalf: true });
   const redrawn = (name, choose) => at => {
     choose(at);
     chosen.set(name, parameters[at].name);
     chart.draw();
   };
   controls.append(
-    parameterChoice("across ", across, redrawn("across", at => { across = at; })),
-    parameterChoice("upwards ", upwards, redrawn("upwards", at => { upwards = at; })));
+    parameterChoice("X axis ", across, redrawn("across", at => { across = at; })),
+    parameterChoice("Y axis ", upwards, redrawn("upwards", at => { upwards = at; })));
   ramp(controls);
-  const chart = figure(frame, 440, contour);
+  const chart = figure(frame, 340, contour);
 }

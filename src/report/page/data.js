@@ -3,12 +3,34 @@ clear();
 
 const { trials, parameters } = content;
 const trialCount = trials.ends.length;
+const facts = new Map(content.facts);
+
+const goals = [{ metric: content.metric, maximize: content.maximize }, ...content.others];
+
+// The objective that the plots, the ranks and the best trial refer to.
+const objectiveAt = Math.max(0, goals.findIndex(({ metric }) => metric === chosen.get("objective")));
+const objective = {
+  ...goals[objectiveAt],
+  ...[{ ranking: trials.ranking, best: content.best, importance: content.importance }, ...content.other_results][objectiveAt],
+  values: trials.ends.map((_, trial) => valueAtBest(trial, goals[objectiveAt].metric)),
+};
 const ranks = new Array(trialCount);
-trials.ranking.forEach((trial, rank) => { ranks[trial] = rank; });
+objective.ranking.forEach((trial, rank) => { ranks[trial] = rank; });
 
 let units, start, term, attempt;
 readUnits(content.units);
-const ranked = trials.ranking.filter(trial => trials.objective[trial] !== null);
+const ranked = objective.ranking.filter(trial => objective.values[trial] !== null);
+
+// How a trial ended, by its name in the JSON.
+const STATE_NAMES = {
+  completed: "completed",
+  stopped: "pruned",
+  out_of_budget: "out of budget",
+  cancelled: "cancelled",
+  failed: "failed",
+  unfinished: "unfinished",
+};
+const stateOf = trial => STATE_NAMES[trials.ends[trial]];
 
 // The trials that are marked in every figure.
 const marked = new Set(chosen.get("trials").split(" ").filter(Boolean).map(Number).filter(trial => trial in trials.ends));
@@ -16,8 +38,13 @@ const marked = new Set(chosen.get("trials").split(" ").filter(Boolean).map(Numbe
 const lastMoment = Math.max(1, content.last);
 const clock = clockFor(lastMoment);
 
+// A metric of a trial at its best epoch.
+function valueAtBest(trial, metric) {
+  return (metric === content.metric ? trials.objective : trials.at_best[metric] || [])[trial] ?? null;
+}
+
 function readUnits(told) {
-  units = told;
+  units = content.units = told;
   [start, term, attempt] = [units.start, units.term, units.attempt].map(summed);
 }
 
@@ -26,9 +53,9 @@ function readUnits(told) {
 let timesAsked = 0;
 async function fill(view) {
   const isWhole = units.trial.length === units.count && [...marked].every(trial => trials.validated[trial]);
-  if (!content.ask || isWhole) return false;
+  if (!content.live || isWhole) return false;
   const turn = ++timesAsked;
-  const more = await content.ask(view, [...marked]);
+  const more = await content.live.figures(view, [...marked]);
   if (turn !== timesAsked || drawing.signal !== mine) return false;
   readUnits(more.units);
   Object.assign(trials.validated, more.trials.validated);
@@ -55,17 +82,21 @@ function clockFor(millis) {
 }
 
 function number(value) {
+  return withDigits(value, 5);
+}
+
+function withDigits(value, digits) {
   if (value === null || value === undefined) return "–";
   const size = Math.abs(value);
   if (size !== 0 && (size < 1e-3 || size >= 1e6)) return Number(value.toPrecision(3)).toExponential().replace("e+", "e");
-  return String(Number(value.toPrecision(5)));
+  return String(Number(value.toPrecision(digits)));
 }
 
 // The value of a trial on a parameter's axis, in words.
 function valueOf(parameter, trial) {
   const at = parameter.at[trial];
   if (at === null) return "–";
-  return parameter.range === "choice" ? parameter.values[at] : number(at);
+  return parameter.range === "choice" ? parameter.values[at] : Number.isInteger(at) ? String(at) : number(at);
 }
 
 // A few values can hide all others: those axes are logarithmic where they can be.

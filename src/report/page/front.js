@@ -1,6 +1,5 @@
 // Several objectives against each other.
 
-const goals = [{ metric: content.metric, maximize: content.maximize }, ...content.others];
 const inFront = new Set(content.front);
 
 const goalNamed = (name, otherwise) => {
@@ -10,21 +9,16 @@ const goalNamed = (name, otherwise) => {
 let goalAcross = goalNamed(chosen.get("front-across"), 0);
 let goalUpwards = goalNamed(chosen.get("front-upwards"), 1);
 
-// What a trial came to at its best epoch.
-function valueAtBest(trial, metric) {
-  return (metric === content.metric ? trials.objective : trials.at_best[metric] || [])[trial] ?? null;
-}
-
 function goalsInWords(trial) {
-  const values = content.others.map(({ metric }) => `${escaped(metric)} ${number(valueAtBest(trial, metric))}`);
-  return [inFront.has(trial) ? "<b>not beaten</b>" : "beaten", ...values, trialInWords(trial)].join("<br>");
+  const values = goals.filter((_, at) => at !== objectiveAt).map(({ metric }) => `${escaped(metric)} ${number(valueAtBest(trial, metric))}`);
+  return [inFront.has(trial) ? "<b>Pareto-optimal</b>" : "dominated", ...values, trialInWords(trial)].join("<br>");
 }
 
 function front() {
   const [x, y] = [goals[goalAcross], goals[goalUpwards]];
   const place = trial => [valueAtBest(trial, x.metric), valueAtBest(trial, y.metric)];
   const known = drawingOrder().filter(trial => !place(trial).includes(null));
-  const named = ({ metric, maximize }) => `${metric} (${maximize ? "more" : "less"} is better)`;
+  const named = ({ metric, maximize }) => `${metric} (${maximize ? "higher" : "lower"} is better)`;
   const axisOf = ({ metric, maximize }, nameGap) =>
     numberAxis(named({ metric, maximize }), { type: wantsLog(known.map(trial => valueAtBest(trial, metric))) ? "log" : "value", nameGap });
   const dot = trial => {
@@ -90,7 +84,7 @@ function hypervolumeFigure() {
 function showFront() {
   if (content.front.length === 0) return;
   const { frame, controls } = section("Pareto front",
-    "A dot for each trial at its best epoch. No other trial beats the large, strongly coloured ones in all objectives.");
+    `The large points are Pareto-optimal: ${counted(inFront.size, "trial")}.`, { place: "overview-plots" });
   const redrawn = (name, choose) => at => {
     choose(at);
     chosen.set(name, goals[at].metric);
@@ -98,9 +92,14 @@ function showFront() {
   };
   if (goals.length > 2) {
     controls.append(
-      goalChoice("across ", goalAcross, redrawn("front-across", at => { goalAcross = at; })),
-      goalChoice("upwards ", goalUpwards, redrawn("front-upwards", at => { goalUpwards = at; })));
+      goalChoice("X axis ", goalAcross, redrawn("front-across", at => { goalAcross = at; })),
+      goalChoice("Y axis ", goalUpwards, redrawn("front-upwards", at => { goalUpwards = at; })));
   }
-  const chart = figure(frame, 380, front);
-  if (goals.length === 2) figure(frame, 240, hypervolumeFigure, { name: "hypervolume after each trial" });
+  const chart = figure(frame, goals.length > 2 ? 290 : 316, front);
+}
+
+function showHypervolume() {
+  if (content.front.length === 0 || goals.length !== 2) return;
+  const { frame } = section("Hypervolume", "The dominated area after each trial, with both objectives scaled to their observed range.");
+  figure(frame, 240, hypervolumeFigure);
 }

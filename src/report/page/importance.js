@@ -5,7 +5,7 @@ const IMPORTANT_MAX = 20;
 
 // The numbers of the parameters, those that matter most first.
 const byImportance = parameters.map((_, at) => at);
-if (content.importance) byImportance.sort((a, b) => content.importance[b] - content.importance[a]);
+if (objective.importance) byImportance.sort((a, b) => objective.importance[b] - objective.importance[a]);
 
 function importance() {
   const shown = byImportance.slice(0, IMPORTANT_MAX);
@@ -13,22 +13,22 @@ function importance() {
   const label = { show: true, position: "right", color: palette.ink, formatter: at => percent(at.value) };
   const names = shown.map(at => parameters[at].name);
   return {
-    grid: { left: 150, right: 50, top: 6, bottom: 6 },
+    grid: { left: 8, right: 50, top: 6, bottom: 6, containLabel: true },
     xAxis: { type: "value", show: false, min: 0 },
     yAxis: axis({
       label: { color: palette.ink, interval: 0, formatter: name => cut(name, 20) },
       axis: { type: "category", data: names, inverse: true, axisTick: { show: false }, splitLine: { show: false } },
     }),
     series: [{
-      type: "bar", barMaxWidth: 18, data: shown.map(at => content.importance[at]), itemStyle: { color: palette.middle }, label,
-      tooltip: { formatter: at => `<b>${escaped(at.name)}</b><br>${percent(at.value)} of what all parameters matter` },
+      type: "bar", barMaxWidth: 26, data: shown.map(at => objective.importance[at]), itemStyle: { color: palette.middle }, label,
+      tooltip: { formatter: at => `<b>${escaped(at.name)}</b><br>${percent(at.value)} of the total importance` },
     }],
   };
 }
 
 function showImportance() {
-  if (!content.importance || parameters.length < 2) return;
-  const { frame } = section("Importance of the parameters",
-    "How much the share of good trials, the better half of all, differs between the values of a parameter (PED-ANOVA). What chance alone does is taken off.");
-  figure(frame, 24 + 28 * Math.min(parameters.length, IMPORTANT_MAX), importance);
+  if (!objective.importance || parameters.length < 2) return;
+  const { frame } = section("Hyperparameter importance",
+    `Importance for ${objective.metric}: PED-ANOVA on the better half of the trials, corrected for chance.`, { isHalf: true });
+  figure(frame, Math.max(320, 24 + 22 * Math.min(parameters.length, IMPORTANT_MAX)), importance);
 }

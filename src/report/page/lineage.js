@@ -29,7 +29,7 @@ function lineage() {
   const rows = lineageRows();
   const height = rows.reduce((most, row) => Math.max(most, row), 0) + 1;
   const line = new Set([...marked].flatMap(trial => [...ancestry(trial)]));
-  const colour = trial => (trials.objective[trial] === null ? palette.alarm : shadeOf(trial));
+  const colour = trial => (objective.values[trial] === null ? palette.alarm : shadeOf(trial));
   const style = trial => ({
     color: line.has(trial) ? palette.accent : colour(trial),
     opacity: marked.size === 0 || line.has(trial) ? 1 : 0.3,
@@ -48,7 +48,7 @@ function lineage() {
   };
   const words = ({ data: { trial } }) => {
     const from = trials.from[trial];
-    return trialInWords(trial) + (from ? `<br>went on from trial ${from[0]} after epoch ${from[1]}` : "");
+    return trialInWords(trial) + (from ? `<br>continued from trial ${from[0]} after epoch ${from[1]}` : "");
   };
   const lines = { type: "lines", coordinateSystem: "cartesian2d", progressive: 0, tooltip: { formatter: words } };
   return {
@@ -65,7 +65,7 @@ function lineage() {
 function showLineage() {
   if (Object.keys(trials.from).length === 0) return;
   const { frame, controls } = section("Lineage",
-    "A line for each trial, from its first epoch to its last. Thin lines lead to a trial from the one whose state it went on from; a click shows all that a trial goes back to.");
+    "One bar per trial, from its first epoch to its last. Thin lines link a trial to the parent whose checkpoint it started from; click a trial to highlight its ancestors.");
   ramp(controls);
   const rows = lineageRows().reduce((most, row) => Math.max(most, row), 0) + 1;
   figure(frame, Math.min(700, Math.max(180, 60 + 16 * rows)), lineage);

@@ -11,7 +11,7 @@ function readPalette() {
   const of = name => style.getPropertyValue("--" + name).trim();
   const names = ["card", "ink", "faint", "rule", "accent", "alarm", "worst", "middle", "best"];
   const colours = Object.fromEntries(names.map(name => [name, of(name)]));
-  return { ...colours, light: of("trial-light") };
+  return { ...colours, light: of("trial-light"), font: getComputedStyle(document.body).fontFamily };
 }
 
 // Neighbours in number are far apart in hue.
@@ -36,10 +36,10 @@ function escaped(text) {
 }
 
 function trialInWords(trial) {
-  const lines = [`<b>trial ${trial}</b>, ${escaped(trials.ends[trial].replace("_", " "))}`];
-  if (trials.objective[trial] !== null) {
+  const lines = [`<b>trial ${trial}</b>, ${escaped(stateOf(trial))}`];
+  if (objective.values[trial] !== null) {
     const where = `rank ${ranks[trial] + 1}, epoch ${trials.best_epoch[trial]}`;
-    lines.push(`${escaped(content.metric)} ${number(trials.objective[trial])} (${where})`);
+    lines.push(`${escaped(objective.metric)} ${number(objective.values[trial])} (${where})`);
   }
   for (const parameter of parameters.slice(0, 12)) {
     lines.push(`${escaped(parameter.name)} ${escaped(valueOf(parameter, trial))}`);
@@ -69,7 +69,7 @@ function numberAxis(name, { odd, ...more }) {
 function basis(more) {
   return {
     animation: false,
-    textStyle: { color: palette.ink, fontFamily: "inherit" },
+    textStyle: { color: palette.ink, fontFamily: palette.font },
     tooltip: {
       trigger: "item",
       confine: true,
@@ -82,18 +82,19 @@ function basis(more) {
   };
 }
 
-// A section with a heading, a note and room for controls and charts.
-function section(title, note) {
-  const frame = document.createElement("section");
-  const heading = document.createElement("h2");
-  const words = document.createElement("p");
-  const controls = document.createElement("div");
-  heading.textContent = title;
-  words.textContent = note;
-  words.className = "note";
-  controls.className = "controls";
-  frame.append(heading, words, controls);
-  document.getElementById("figures").append(frame);
+// An element with a class and children; strings become text nodes.
+function element(tag, className, ...children) {
+  const made = document.createElement(tag);
+  if (className) made.className = className;
+  made.append(...children);
+  return made;
+}
+
+// A card with a heading, a note and room for controls and charts. Two cards that are `isHalf` share a row.
+function section(title, note, { place = "analysis", isHalf = false } = {}) {
+  const controls = element("div", "controls");
+  const frame = element("section", isHalf ? "half" : "", element("h2", "", title), element("p", "note", note), controls);
+  document.getElementById(place).append(frame);
   return { frame, controls };
 }
 
@@ -177,6 +178,8 @@ function drawAll() {
 function drawNext() {
   if (drawing.signal !== mine) return;
   const distance = ({ element }) => {
+    // Plots in a closed tab come last.
+    if (element.closest("[inert]")) return Number.MAX_SAFE_INTEGER;
     const { top, bottom } = element.getBoundingClientRect();
     return Math.max(0, top - innerHeight, -bottom);
   };
@@ -197,9 +200,11 @@ function ramp(controls) {
   const legend = document.createElement("span");
   const bar = document.createElement("span");
   bar.className = "ramp";
-  legend.append("best trial", bar, "worst");
+  legend.append("best", bar, "worst");
   controls.append(legend);
 }
+
+const CROSS = "path://M0 2L2 0L6 4L10 0L12 2L8 6L12 10L10 12L6 8L2 12L0 10L4 6Z";
 
 // Vertical lines where the study was interrupted.
 function interruptions() {

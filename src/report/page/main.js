@@ -1,19 +1,20 @@
 // Shows everything.
 
-showHead();
-showBest();
+showOverview();
+showHistory();
+showFront();
 showRanking();
 showCurves();
-showFront();
 showImportance();
 showParallel();
 showContour();
-showOverTime();
 showDistribution();
 showAgainst();
+showHypervolume();
 showRungs();
 showLineage();
 showTimeline();
+showConfiguration();
 showMarks();
 root.dataset.figures = figures.length;
 drawAll();

@@ -33,8 +33,8 @@ function parallelAxis(parameter, dim) {
 
 // The objective as the last axis, with the range that its values ask for.
 function objectiveAxis(dim) {
-  const log = wantsLog(ranked.map(trial => trials.objective[trial]));
-  return { ...parallelAxis({ name: content.metric, range: "numbers", log }, dim), scale: true };
+  const log = wantsLog(ranked.map(trial => objective.values[trial]));
+  return { ...parallelAxis({ name: objective.metric, range: "numbers", log }, dim), scale: true };
 }
 
 function parallel() {
@@ -44,10 +44,10 @@ function parallel() {
     return at !== null && parameter.range === "choice" ? parameter.values[at] : at;
   };
   const line = trial => {
-    const objective = trials.objective[trial];
-    const value = [...parameters.map(parameter => place(parameter, trial)), objective].map(at => at ?? "-");
+    const result = objective.values[trial];
+    const value = [...parameters.map(parameter => place(parameter, trial)), result].map(at => at ?? "-");
     const failed = { color: palette.alarm, width: 1, opacity: 0.7, type: "dashed" };
-    return { trial, value, lineStyle: objective === null && !marked.has(trial) ? failed : lineOf(trial) };
+    return { trial, value, lineStyle: result === null && !marked.has(trial) ? failed : lineOf(trial) };
   };
   return {
     parallel: { left: 60, right: 80, top: 36, bottom: 24 },
@@ -66,7 +66,7 @@ function parallel() {
 
 function showParallel() {
   const { frame, controls } = section("Parallel coordinates",
-    "A line for each trial through its configuration to its objective. Drag along an axis to keep what passes there; a click on the axis lets go." + ofSome);
+    "One line per trial. Drag along an axis to filter by a range; click the axis to clear it." + ofSome);
   ramp(controls);
   const wide = document.createElement("div");
   wide.className = "wide";
@@ -99,17 +99,17 @@ function parameterAxis(parameter) {
 }
 
 function against(parameter) {
-  const log = wantsLog(ranked.map(trial => trials.objective[trial]));
+  const log = wantsLog(ranked.map(trial => objective.values[trial]));
   const dot = trial => {
     const at = parameter.at[trial] + (parameter.range === "choice" ? jitter(trial) : 0);
     const { color, opacity } = lineOf(trial);
-    return { trial, value: [at, trials.objective[trial]], itemStyle: { color, opacity } };
+    return { trial, value: [at, objective.values[trial]], itemStyle: { color, opacity } };
   };
-  const known = drawingOrder().filter(trial => trials.objective[trial] !== null && parameter.at[trial] !== null);
+  const known = drawingOrder().filter(trial => objective.values[trial] !== null && parameter.at[trial] !== null);
   return {
     grid: { left: 62, right: 20, top: 12, bottom: 46 },
     xAxis: parameterAxis(parameter),
-    yAxis: numberAxis(content.metric, { type: log ? "log" : "value", nameGap: 46 }),
+    yAxis: numberAxis(objective.metric, { type: log ? "log" : "value", nameGap: 46 }),
     series: [{
       type: "scatter", progressive: 0, symbolSize: trialCount > 200 ? 4 : 8, data: known.map(dot),
       tooltip: { formatter: at => trialInWords(at.data.trial) },
@@ -118,8 +118,8 @@ function against(parameter) {
 }
 
 function showAgainst() {
-  const { frame, controls } = section("Each parameter against the objective",
-    "A dot for each trial with a result, at its best epoch. Values of a list are spread a little, so that dots do not hide each other." + ofSome);
+  const { frame, controls } = section("Slice plots",
+    "The objective against each hyperparameter, one point per trial. Categorical values are jittered." + ofSome);
   ramp(controls);
   const many = document.createElement("div");
   many.className = "many";

@@ -7,7 +7,7 @@ function isStoppedAt(trial, epoch) {
 }
 
 function rungAxis() {
-  const names = rungs.map(({ epoch }) => (epoch === content.epochs ? `${epoch}, the end` : String(epoch)));
+  const names = rungs.map(({ epoch }) => (epoch === content.epochs ? `${epoch} (last)` : String(epoch)));
   const of = { type: "category", name: "epoch", nameLocation: "middle", nameGap: 28, data: names, splitLine: { show: false } };
   return axis({ axis: of });
 }
@@ -16,7 +16,7 @@ function rungCounts() {
   const stopped = rungs.map(({ epoch, list }) => list.filter(trial => isStoppedAt(trial, epoch)).length);
   const words = at => {
     const all = rungs[at.dataIndex].list.length;
-    return `<b>epoch ${rungs[at.dataIndex].epoch}</b><br>${all} trials came so far<br>${stopped[at.dataIndex]} of them were stopped there`;
+    return `<b>epoch ${rungs[at.dataIndex].epoch}</b><br>${all} trials reached this rung<br>${stopped[at.dataIndex]} were pruned here`;
   };
   const bar = (name, color, data) => ({
     name, type: "bar", stack: "all", barMaxWidth: 60, itemStyle: { color }, data, tooltip: { formatter: words },
@@ -28,27 +28,27 @@ function rungCounts() {
     xAxis: rungAxis(),
     yAxis: numberAxis("trials", { scale: false, minInterval: 1, nameGap: 46 }),
     series: [
-      bar("went on", palette.middle, rungs.map(({ list }, at) => list.length - stopped[at])),
-      bar("stopped there", palette.worst, stopped),
+      bar("promoted", palette.middle, rungs.map(({ list }, at) => list.length - stopped[at])),
+      bar("pruned", palette.worst, stopped),
     ],
   };
 }
 
 function rungValues() {
-  const values = trials.curves[content.metric] || [];
+  const values = trials.curves[objective.metric] || [];
   const data = rungs.flatMap(({ epoch, list }, at) => list.map(trial => {
     const { color, opacity } = lineOf(trial);
     const value = [at + jitter(trial), (values[trial] || [])[epoch - 1] ?? null];
     return { trial, epoch, value, itemStyle: { color, opacity } };
   })).filter(dot => dot.value[1] !== null);
   const words = ({ data: { trial, epoch, value } }) =>
-    `epoch ${epoch}: ${number(value[1])}${isStoppedAt(trial, epoch) ? ", stopped there" : ""}<br>${trialInWords(trial)}`;
+    `epoch ${epoch}: ${number(value[1])}${isStoppedAt(trial, epoch) ? ", pruned here" : ""}<br>${trialInWords(trial)}`;
   const log = wantsLog(data.map(dot => dot.value[1]));
   const rung = { range: "choice", name: "epoch", values: rungs.map(({ epoch }) => String(epoch)) };
   return {
     grid: { left: 62, right: 20, top: 30, bottom: 46 },
     xAxis: parameterAxis(rung),
-    yAxis: numberAxis(content.metric, { type: log ? "log" : "value", nameGap: 46 }),
+    yAxis: numberAxis(objective.metric, { type: log ? "log" : "value", nameGap: 46 }),
     series: [{
       type: "scatter", progressive: 0, symbolSize: trialCount > 200 ? 4 : 8, data, tooltip: { formatter: words },
     }],
@@ -58,11 +58,11 @@ function rungValues() {
 function showRungs() {
   if (rungs.length === 0) return;
   const { frame, controls } = section("Rungs",
-    "The epochs after which trials were compared: how many came so far, and what each of them came to there.");
+    "The epochs at which trials were compared: how many reached each rung, and their values there.");
   ramp(controls);
   const many = document.createElement("div");
   many.className = "many";
   frame.append(many);
   figure(many, 300, rungCounts, { name: "trials" });
-  figure(many, 300, rungValues, { name: content.metric });
+  figure(many, 300, rungValues, { name: objective.metric });
 }

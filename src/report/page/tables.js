@@ -1,73 +1,32 @@
-// The head of the page, the facts, the best configuration and the ranking. All text is set as
-// text: what users named can be anything.
+// The trials table, and key-value lists. All text is set as text: what users named can be anything.
 
+// Each row is a label, a text and optionally a tooltip.
 function pairs(list, rows) {
-  for (const [label, text, kind] of rows) {
-    const term = document.createElement("dt");
-    const description = document.createElement("dd");
-    term.textContent = label;
-    description.textContent = text;
-    if (kind) description.className = kind;
-    list.append(term, description);
+  for (const [label, text, title] of rows) {
+    list.append(element("dt", "", label), Object.assign(element("dd", "", text), title && { title }));
   }
-}
-
-function showHead() {
-  const { best, metric } = content;
-  document.title = content.name + " – wallaby";
-  document.getElementById("name").textContent = content.name;
-  document.getElementById("headline").textContent = best
-    ? `best ${metric} ${number(best.value)} by trial ${best.trial} at epoch ${best.epoch}`
-    : "no trial has a result";
-  document.getElementById("footer").textContent = `wallaby ${content.wallaby}; figures by Apache ECharts ${echarts.version}`;
-  pairs(document.getElementById("facts"), content.facts);
-}
-
-function showBest() {
-  const place = document.getElementById("best");
-  const { best } = content;
-  if (!best) {
-    place.textContent = "No trial has validated an epoch.";
-    return;
-  }
-  const value = document.createElement("p");
-  const where = document.createElement("small");
-  value.className = "value";
-  where.textContent = `  ${content.metric}, trial ${best.trial} at epoch ${best.epoch} of ${content.epochs}`;
-  value.append(number(best.value), where);
-  const list = document.createElement("dl");
-  const searched = new Set(parameters.map(parameter => parameter.name));
-  const config = Object.entries(best.config);
-  const rows = config.map(([name, text]) => [name, text, searched.has(name) && "searched"]);
-  const metrics = Object.entries(best.metrics).filter(([name]) => name !== content.metric);
-  pairs(list, [...rows.filter(row => row[2]), ...rows.filter(row => !row[2])]);
-  pairs(list, metrics.map(([name, at]) => [name, number(at)]));
-  place.append(value, list);
 }
 
 // How a trial ended, and why if it failed.
 function endInWords(trial) {
   const why = trials.failures[trial];
-  return trials.ends[trial].replace("_", " ") + (why === undefined ? "" : ": " + why);
+  return stateOf(trial) + (why === undefined ? "" : ": " + why);
 }
 
 // Head, text and what to sort by, of each column; whether its cells are buttons that mark, and whether the ranking
 // has it only if somebody asks for it.
 function columns() {
-  const objective = trial => trials.objective[trial];
   const plain = (head, at) => ({ head, text: trial => number(at(trial)), key: at });
   const front = new Set(content.front);
-  const goals = new Set([content.metric, ...content.others.map(({ metric }) => metric)]);
-  const metrics = Object.keys(trials.curves).filter(metric => !goals.has(metric));
+  const metrics = Object.keys(trials.curves).filter(name => !goals.some(({ metric }) => metric === name));
   return [
     plain("rank", trial => ranks[trial] + 1),
     { ...plain("trial", trial => trial), marks: true },
-    plain(content.metric, objective),
-    ...content.others.map(({ metric }) => plain(metric, trial => valueAtBest(trial, metric))),
-    ...(content.others.length ? [{ head: "front", text: trial => (front.has(trial) ? "yes" : "no"), key: trial => Number(!front.has(trial)) }] : []),
+    ...goals.map(({ metric }) => plain(metric, trial => valueAtBest(trial, metric))),
+    ...(content.others.length ? [{ head: "Pareto front", id: "front", text: trial => (front.has(trial) ? "yes" : "no"), key: trial => Number(!front.has(trial)) }] : []),
     plain("best epoch", trial => trials.best_epoch[trial]),
     plain("epochs", trial => born(trial) + trials.epochs[trial]),
-    { head: "end", text: endInWords, key: trial => trials.ends[trial] },
+    { head: "state", id: "end", text: endInWords, key: trial => trials.ends[trial] },
     ...parameters.map(parameter => ({
       head: parameter.name,
       text: trial => valueOf(parameter, trial),
@@ -80,7 +39,7 @@ function columns() {
 
 // The address names the columns that are not as they are at first.
 const changedColumns = () => new Set(chosen.get("columns").split(" ").filter(Boolean));
-const nameOfColumn = ({ head }) => head.replaceAll(" ", "_");
+const nameOfColumn = ({ id, head }) => id ?? head.replaceAll(" ", "_");
 const isShown = column => changedColumns().has(nameOfColumn(column)) === Boolean(column.isExtra);
 
 function columnChoice(column, draw) {
@@ -102,7 +61,7 @@ function columnChoice(column, draw) {
 const ROWS_AT_ONCE = 50;
 
 // The trials that the ranking shows, in its order, and how many of them have a row.
-let listed = trials.ranking;
+let listed = objective.ranking;
 let rowCount = 0;
 
 function showRanking() {
@@ -133,7 +92,7 @@ function showRanking() {
       head.cells[at].hidden = !column.isShown;
     });
     head.cells[by].setAttribute("aria-sort", sort.startsWith("-") ? "descending" : "ascending");
-    listed = sorted(trials.ranking.filter(filterOf(all)), all[by].key, sort.startsWith("-"));
+    listed = sorted(objective.ranking.filter(filterOf(all)), all[by].key, sort.startsWith("-"));
     body.replaceChildren();
     rowCount = 0;
     more(body, all);
@@ -176,11 +135,13 @@ function filterOf(all) {
   const typed = chosen.get("filter").toLowerCase().replace(/\s*(<=|>=|=|<|>)\s*/g, "$1");
   const tests = typed.split(/\s+/).filter(Boolean).map(word => {
     const [, name, sign, value] = word.match(/^(.+?)(<=|>=|=|<|>)(.+)$/) || [];
-    const column = all.find(one => nameOfColumn(one).toLowerCase() === name);
-    if (!column) return trial => all.some(one => one.isShown && one.text(trial).toLowerCase().includes(word));
+    const column = all.find(one => nameOfColumn(one).toLowerCase() === name)
+      ?? all.find(one => one.head.replaceAll(" ", "_").toLowerCase() === name);
+    if (!column) return trial => trials.ends[trial] === word || all.some(one => one.isShown && one.text(trial).toLowerCase().includes(word));
     const found = trial => Number(column.text(trial));
     const limit = Number(value);
-    if (Number.isNaN(limit)) return trial => column.text(trial).toLowerCase() === value;
+    // The key too: `state=failed` whatever the error, and `stopped`, which is the command line's name for pruned.
+    if (Number.isNaN(limit)) return trial => [column.text(trial), column.key(trial)].some(it => String(it).toLowerCase() === value);
     return {
       "<": trial => found(trial) < limit, ">": trial => found(trial) > limit, "=": trial => found(trial) === limit,
       "<=": trial => found(trial) <= limit, ">=": trial => found(trial) >= limit,
@@ -208,7 +169,7 @@ function rankingRow(trial, all) {
 function markButton(trial) {
   const button = document.createElement("button");
   button.textContent = trial;
-  button.setAttribute("aria-label", `mark trial ${trial}`);
+  button.setAttribute("aria-label", `select trial ${trial}`);
   button.setAttribute("aria-pressed", marked.has(trial));
   return button;
 }

@@ -44,7 +44,7 @@ function slotName(at) {
   const [node, index] = units.slots[at].split(".");
   if (index === undefined) return `slot ${node}`;
   const nodes = [...new Set(units.slots.map(slot => slot.split(".")[0]))];
-  return `${content.nodeNames?.get(Number(node)) ?? "node " + (nodes.indexOf(node) + 1)} · ${index}`;
+  return `${content.live?.nodeNames.get(Number(node)) ?? "node " + (nodes.indexOf(node) + 1)} · ${index}`;
 }
 
 function unitInWords(at) {
@@ -53,7 +53,7 @@ function unitInWords(at) {
     `<b>trial ${units.trial[at]}</b>, epoch ${units.epoch[at]}, ${partition < 0 ? "validation" : "partition " + partition}`,
     `loss ${number(units.loss[at])}`,
     `${escaped(slotName(units.slot[at]))}, ${number(units.millis[at])} ms from ${number(start[at] / clock.millis)} ${clock.unit}`,
-    `try ${units.retried[at] || 1} (term ${term[at]}, attempt ${attempt[at]})`,
+    `attempt ${units.retried[at] || 1} (term ${term[at]}, assignment ${attempt[at]})`,
   ];
   return lines.join("<br>");
 }
@@ -109,7 +109,7 @@ function timeline() {
   const label = { formatter: at => (at in units.slots && at % every === 0 ? slotName(at) : "") };
   return {
     grid: { left: 8, right: 24, top: 12, bottom: 64, containLabel: true },
-    xAxis: numberAxis(`running time (${clock.unit})`, { 
+    xAxis: numberAxis(`elapsed time (${clock.unit})`, {
       min: 0, max: lastMoment / clock.millis, odd: true, scale: false, nameGap: 26, splitLine: { show: false },
     }),
     yAxis: axis({
@@ -132,7 +132,7 @@ function timeline() {
       { type: "line", symbol: "none", silent: true, data: hops(), lineStyle: { color: palette.ink, width: 1 } },
       {
         type: "scatter", data: failed, symbolSize: 13, itemStyle: { color: palette.alarm, borderColor: palette.card, borderWidth: 1.5 },
-        symbol: "path://M0 2L2 0L6 4L10 0L12 2L8 6L12 10L10 12L6 8L2 12L0 10L4 6Z",
+        symbol: CROSS,
         tooltip: { formatter: at => at.data.words },
       },
     ],
@@ -140,9 +140,9 @@ function timeline() {
 }
 
 function showTimeline() {
-  const { frame, controls } = section("Hop timeline",
-    "A bar for each unit, coloured by its trial: watch the trials hop from slot to slot. Lower bars are validations, crosses failed tries. " +
-    "Narrow the window below the axis to zoom in (or turn the wheel with Ctrl), drag to move.");
+  const { frame, controls } = section("Timeline",
+    "One bar per work unit, coloured by trial; trials hop between slots. Thin bars are validations, crosses failed attempts. " +
+    "Zoom with the slider or Ctrl + scroll; drag to pan.", { place: "timeline" });
   const label = document.createElement("label");
   const input = document.createElement("input");
   Object.assign(input, { type: "number", id: "marked", min: 0, max: Math.max(0, trialCount - 1), placeholder: "none" });
@@ -150,7 +150,7 @@ function showTimeline() {
     const trial = Number(input.value);
     markAll(input.value !== "" && trial in trials.ends ? [trial] : []);
   });
-  label.append("mark trial ", input);
+  label.append("Select trial ", input);
   controls.append(label);
   const height = Math.min(900, Math.max(200, 100 + 24 * units.slots.length));
   const { chart } = figure(frame, height, timeline);

@@ -1,13 +1,14 @@
-// Learning curves and the objective over time.
+// Learning curves and the optimisation history.
 
-let metric = trials.curves[chosen.get("metric")] ? chosen.get("metric") : content.metric;
+let metric = trials.curves[chosen.get("metric")] ? chosen.get("metric") : objective.metric;
 
 // More trials could not be told apart, and take long to draw: the best half of these are drawn, and of all
 // others some, at even distances.
 const DRAWN_MAX = 2000;
 
 function drawable() {
-  const all = trials.ranking.filter(trial => trials.validated[trial]);
+  // The server picks the curves of a very large study by the first objective.
+  const all = objective.ranking.filter(trial => objectiveAt > 0 || trials.validated[trial]);
   if (all.length <= DRAWN_MAX) return all;
   const best = DRAWN_MAX / 2;
   const step = (all.length - best) / (DRAWN_MAX - best);
@@ -16,7 +17,7 @@ function drawable() {
 
 const drawnWorstFirst = [...drawable()].reverse();
 const isDrawn = new Set(drawnWorstFirst);
-const ofSome = drawnWorstFirst.length < trialCount ? ` Of so many trials, the best ${drawnWorstFirst.length / 2} are drawn, and some of the others.` : "";
+const ofSome = drawnWorstFirst.length < trialCount ? ` Shows the best ${drawnWorstFirst.length / 2} trials and a sample of the rest.` : "";
 
 // Worst first, so that the best lies on top; marked trials above all.
 function drawingOrder() {
@@ -30,7 +31,7 @@ function lineOf(trial) {
   return { color: shadeOf(trial), width: ranks[trial] === 0 ? 3 : many ? 1 : 1.6, opacity };
 }
 
-const SCALES = { "": "as it fits", linear: "linear", log: "logarithmic" };
+const SCALES = { "": "auto", linear: "linear", log: "log" };
 
 function curves() {
   const known = trials.curves[metric] || [];
@@ -78,18 +79,18 @@ function curveInWords(trial, values) {
 
 function showCurves() {
   const { frame, controls } = section("Learning curves",
-    "A line for each trial; it ends where the trial ended. Failed trials end at their last validated epoch." + ofSome);
+    "One line per trial, up to its last validated epoch." + ofSome, { isHalf: true });
   const choose = name => value => {
     chosen.set(name, value);
     if (name === "metric") metric = value;
     chart.draw();
   };
   controls.append(
-    choice("metric ", Object.fromEntries(Object.keys(trials.curves).map(name => [name, name])), metric, choose("metric")),
-    choice("scale ", SCALES, chosen.get("curves"), choose("curves")),
-    choice("trials ", { "": "all", best: "the best quarter" }, chosen.get("only"), choose("only")));
+    choice("Metric ", Object.fromEntries(Object.keys(trials.curves).map(name => [name, name])), metric, choose("metric")),
+    choice("Scale ", SCALES, chosen.get("curves"), choose("curves")),
+    choice("Trials ", { "": "all", best: "best 25%" }, chosen.get("only"), choose("only")));
   ramp(controls);
-  const chart = figure(frame, 380, curves);
+  const chart = figure(frame, 320, curves);
 }
 
 // So many dots are drawn: of more, every second one, or every third.
@@ -97,33 +98,52 @@ const DOTS_MAX = 4000;
 
 // The validated epochs of the trials that are drawn: when, what, whose.
 function results() {
-  const values = trials.curves[content.metric] || {};
+  const values = trials.curves[objective.metric] || {};
   return Object.entries(trials.validated).flatMap(([key, differences]) => {
     const trial = Number(key);
     const result = (at, epoch) => ({ trial, epoch: born(trial) + epoch + 1, at, value: (values[trial] || [])[epoch] ?? null });
-    return Array.from(summed(differences), result).filter(({ value }) => value !== null);
+    return Array.from(summed(differences), result)
+      .filter(({ value, epoch }) => value !== null && (objectiveAt === 0 || epoch === trials.best_epoch[trial]));
   });
 }
 
-let isOverTrials = chosen.get("over") === "trials";
+let isOverTrials = chosen.get("over") !== "time";
 let chosenScale = chosen.get("scale");
 let hidesStopped = chosen.get("stopped") === "no";
 
 function bestOverTrials(shown) {
-  const better = content.maximize ? Math.max : Math.min;
+  const better = objective.maximize ? Math.max : Math.min;
   let best = null;
   return [...shown].sort((a, b) => a - b).map(trial => {
-    best = best === null ? trials.objective[trial] : better(best, trials.objective[trial]);
+    best = best === null ? objective.values[trial] : better(best, objective.values[trial]);
     return [trial, best];
   });
 }
 
-function progressOfStudy() {
+// Times, and the best value from then on. The other objectives count at a trial's best epoch only.
+function bestOverTime() {
+  if (objectiveAt === 0) return trials.best_so_far;
+  const better = objective.maximize ? Math.max : Math.min;
+  let best = null;
+  return results().sort((a, b) => a.at - b.at).map(({ at, value }) => [at, best = better(best ?? value, value)]);
+}
+
+// Failed trials as crosses along the lower edge, on a hidden axis: most have no value.
+function failedSeries() {
+  const failed = isOverTrials ? Object.keys(trials.failures).map(Number) : [];
+  return {
+    type: "scatter", progressive: 0, yAxisIndex: 1, symbol: CROSS, symbolSize: trialCount > 200 ? 6 : 9, itemStyle: { color: palette.alarm },
+    data: failed.map(trial => ({ trial, value: [trial, 0] })),
+    tooltip: { formatter: ({ data: { trial } }) => `${trialInWords(trial)}<br>${escaped(trials.failures[trial])}` },
+  };
+}
+
+function optimisationHistory() {
   const isShown = trial => !hidesStopped || trials.ends[trial] !== "stopped";
   const drawn = trial => isDrawn.has(trial) || marked.has(trial);
   const shown = ranked.filter(isShown);
   const all = isOverTrials
-    ? shown.filter(drawn).map(trial => ({ trial, epoch: trials.best_epoch[trial], at: trial, value: trials.objective[trial] }))
+    ? shown.filter(drawn).map(trial => ({ trial, epoch: trials.best_epoch[trial], at: trial, value: objective.values[trial] }))
     : results().filter(({ trial }) => isShown(trial) && drawn(trial)).map(result => ({ ...result, at: result.at / clock.millis }))
       .filter((_, at, { length }) => at % Math.ceil(length / DOTS_MAX) === 0);
   const isLog = chosenScale ? chosenScale === "log" : wantsLog(all.map(result => result.value));
@@ -132,15 +152,15 @@ function progressOfStudy() {
     const { color, opacity } = lineOf(trial);
     return { trial, epoch, value: [at, value], itemStyle: { color, opacity } };
   };
-  const overTime = trials.best_so_far.map(([at, best]) => [at / clock.millis, best]);
+  const overTime = bestOverTime().map(([at, best]) => [at / clock.millis, best]);
   if (overTime.length) overTime.push([lastMoment / clock.millis, overTime.at(-1)[1]]);
   const across = isOverTrials
-    ? { name: "trial", min: 0, max: Math.max(1, trialCount - 1), minInterval: 1 }
-    : { name: `running time (${clock.unit})`, min: 0, max: lastMoment / clock.millis, odd: true };
+    ? { name: "trial", min: 0, max: Math.max(1, trialCount - 1), minInterval: 1, odd: trialCount > 20 }
+    : { name: `elapsed time (${clock.unit})`, min: 0, max: lastMoment / clock.millis, odd: true };
   return {
     grid: { left: 70, right: 24, top: 16, bottom: 46 },
     xAxis: numberAxis(across.name, { ...across, scale: false, nameGap: 28 }),
-    yAxis: numberAxis(content.metric, { type: isLog ? "log" : "value", nameGap: 52 }),
+    yAxis: [numberAxis(objective.metric, { type: isLog ? "log" : "value", nameGap: 52 }), { show: false, min: 0, max: 1 }],
     series: [
       {
         type: "scatter", progressive: 0, symbolSize: all.length > 500 ? 4 : 8, tooltip: { formatter: words },
@@ -150,6 +170,7 @@ function progressOfStudy() {
         type: "line", step: "end", symbol: "none", silent: true, data: isOverTrials ? bestOverTrials(shown) : overTime,
         lineStyle: { color: palette.ink, width: 1.5 },
       },
+      failedSeries(),
     ],
   };
 }
@@ -164,18 +185,18 @@ function choice(label, options, chosen, choose) {
   return frame;
 }
 
-function showOverTime() {
-  const { frame, controls } = section("Objective as the study goes on",
-    "A dot for each validated epoch, or for each trial at its best epoch; a line for the best so far. Interruptions take no time; dashed lines mark them." + ofSome);
+function showHistory() {
+  const { frame, controls } = section("Optimisation history",
+    "The line is the best value so far. Crosses are failed trials, dashed lines interruptions." + ofSome, { place: "overview-plots" });
   const kept = (name, keep) => value => {
     keep(value);
     chosen.set(name, value);
     chart.draw();
   };
+  if (goals.length > 1) controls.append(objectiveChoice());
   controls.append(
-    choice("over ", { "": "running time", trials: "trials" }, chosen.get("over"), kept("over", value => { isOverTrials = value === "trials"; })),
-    choice("scale ", SCALES, chosenScale, kept("scale", value => { chosenScale = value; })),
-    choice("stopped trials ", { "": "shown", no: "hidden" }, chosen.get("stopped"), kept("stopped", value => { hidesStopped = value === "no"; })));
-  ramp(controls);
-  const chart = figure(frame, 340, progressOfStudy);
+    choice("X axis ", { "": "trial", time: "time" }, isOverTrials ? "" : "time", kept("over", value => { isOverTrials = value !== "time"; })),
+    choice("Scale ", SCALES, chosenScale, kept("scale", value => { chosenScale = value; })),
+    choice("Pruned ", { "": "shown", no: "hidden" }, chosen.get("stopped"), kept("stopped", value => { hidesStopped = value === "no"; })));
+  const chart = figure(frame, 290, optimisationHistory);
 }

@@ -1,4 +1,4 @@
-// The nodes of the cluster, and its diary.
+// The nodes of the cluster, and its event log.
 
 function action(words, title, question, path) {
   const button = make("button", { className: "do", textContent: words, title });
@@ -9,12 +9,12 @@ function action(words, title, question, path) {
 function steer(node) {
   const name = encodeURIComponent(node.name);
   if (node.state === "alive") {
-    const question = `${node.name} will take no more units, hand over its data and leave.`;
-    return action("drain", "It hands over its data and leaves", question, `/nodes/${name}/drain`);
+    const question = `Drain ${node.name}? It finishes its running work, hands over its data and leaves the cluster.`;
+    return action("Drain", "Hand over its data and leave the cluster", question, `/nodes/${name}/drain`);
   }
   if (node.state === "draining") return "";
-  const question = `${node.name} is gone for good? What only it had is lost.`;
-  return action("remove", "Another node takes its place at once", question, `/members/${name}/remove`);
+  const question = `Remove ${node.name} permanently? Data without another replica is lost.`;
+  return action("Remove", "Another node replaces it immediately", question, `/members/${name}/remove`);
 }
 
 const showNodes = table(document.getElementById("nodes"), [
@@ -22,8 +22,8 @@ const showNodes = table(document.getElementById("nodes"), [
   { head: "role", key: node => node.role, cell: node => node.role },
   { head: "state", key: node => node.state, cell: node => make("span", { className: "state-" + node.state, textContent: node.state }) },
   { head: "slots", key: node => node.slots, cell: node => String(node.slots) },
-  { head: "runs now", key: node => node.running, cell: node => `${node.running} of ${node.slots}` },
-  { head: "data", key: node => node.bytes, cell: node => `${node.partitions} partitions; with checkpoints ${rounded(node.bytes / 1e6)} MB` },
+  { head: "busy slots", key: node => node.running, cell: node => `${node.running} of ${node.slots}` },
+  { head: "data", key: node => node.bytes, cell: node => `${node.partitions} partitions; ${rounded(node.bytes / 1e6)} MB with checkpoints` },
   { head: "memory", key: node => node.memory, cell: node => `${rounded(node.memory / 1e9)} GB` },
   { head: "", key: () => 0, cell: steer },
 ], [0, false]);
@@ -34,9 +34,9 @@ function showHealth(nodes, studies) {
   const there = voters.filter(node => !["left", "suspected"].includes(node.state)).length;
   const spare = there - Math.floor(voters.length / 2) - 1;
   const lacking = studies.reduce((sum, study) => sum + (study.data_lacking ?? 0), 0);
-  const outlook = spare > 0 ? `${spare} of them may fail` : spare === 0 ? "if one of them fails, all studies wait" : "all studies wait until a majority is back";
+  const outlook = spare > 0 ? `quorum survives the loss of ${spare}` : spare === 0 ? "one more failure loses quorum" : "no quorum, so all studies are blocked";
   const health = document.getElementById("health");
-  const words = `Nodes that vote: ${there} of ${voters.length} are there; ${outlook}.` + (lacking ? ` Copies of data still to be made: ${lacking}.` : "");
+  const words = `${there} of ${voters.length} voters online; ${outlook}.` + (lacking ? ` Data replicas pending: ${lacking}.` : "");
   if (health.textContent !== words) health.textContent = words;
   health.className = there < voters.length ? "why" : "";
 }
@@ -72,23 +72,23 @@ const showLoad = table(document.getElementById("load"), [
   { head: "study", key: study => study.name, cell: study => make("a", { href: "/studies/cluster:" + encodeURIComponent(study.name), textContent: study.name }) },
   { head: "slots", key: study => study.slots_in_use, cell: study => String(study.slots_in_use) },
   { head: "priority", key: study => study.priority, cell: study => String(study.priority) },
-  { head: "checkpoints hopped", key: study => study.bytes_hopped, cell: study => megabytes(study.bytes_hopped) },
-  { head: "copied for safety", key: study => study.bytes_copied, cell: study => megabytes(study.bytes_copied) },
-  { head: "waits for", key: study => study.causes.length, cell: study => study.causes.map(cause => `${cause.words}: ${cause.help}`).join("; ") || "–" },
+  { head: "checkpoint transfer", key: study => study.bytes_hopped, cell: study => megabytes(study.bytes_hopped) },
+  { head: "replication", key: study => study.bytes_copied, cell: study => megabytes(study.bytes_copied) },
+  { head: "blocked by", key: study => study.causes.length, cell: study => study.causes.map(cause => `${cause.words}: ${cause.help}`).join("; ") || "–" },
 ], [1, true]);
 const showUsers = table(document.getElementById("users"), [
   { head: "name", key: user => user.name, cell: user => user.name },
   { head: "role", key: user => user.role, cell: user => user.role },
-  { head: "until", key: user => user.until, cell: user => when(user.until) },
+  { head: "expires", key: user => user.until, cell: user => when(user.until) },
   {
     head: "", key: () => 0,
-    cell: ({ name }) => action("remove", "", `The token of ${name} will be good for nothing any more.`, `/users/${encodeURIComponent(name)}/remove`),
+    cell: ({ name }) => action("Remove", "", `Remove ${name} and revoke their token?`, `/users/${encodeURIComponent(name)}/remove`),
   },
 ], [0, false]);
 const showEvents = table(document.getElementById("events"), [
-  { head: "when", key: event => event.number, cell: event => when(event.at) },
-  { head: "what", key: event => event.text, cell: event => event.text },
-  { head: "who", key: event => event.user, cell: event => event.user || "" },
+  { head: "time", key: event => event.number, cell: event => when(event.at) },
+  { head: "event", key: event => event.text, cell: event => event.text },
+  { head: "user", key: event => event.user, cell: event => event.user || "" },
 ], [0, true]);
 
 document.title = "Cluster – wallaby";
@@ -98,7 +98,7 @@ add.addEventListener("submit", event => {
   const { name, role, days } = Object.fromEntries([...new FormData(add)].filter(([, text]) => text));
   attempt(add.lastElementChild, async () => {
     const { said } = await ask("/users/" + encodeURIComponent(name), { role, days: days && Number(days) });
-    document.getElementById("made").textContent = `The token of ${name}, which is shown only now: ${said}`;
+    document.getElementById("made").textContent = `Token for ${name} (shown only once): ${said}`;
     add.reset();
     showUsers(await ask("/users"));
   });

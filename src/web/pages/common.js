@@ -47,8 +47,8 @@ async function attempt(button, work) {
 
 const isNode = document.documentElement.dataset.node === "yes";
 const GONE = isNode
-  ? "This node does not answer any more. The other nodes have the same pages."
-  : "The program that shows this page has ended. `wallaby ui` shows it again.";
+  ? "This node is not responding. The other nodes serve the same dashboard."
+  : "The dashboard server has stopped. Run `wallaby ui` to start it again.";
 
 // The addresses of a node: its port may be one of several.
 function addressesOf(web) {

@@ -75,10 +75,10 @@ function write() {
 function showData({ source, columns, first, task, why, rows, search }) {
   const [training, validation] = rows || [0, 0];
   document.getElementById("understood").textContent = [source, task && `${task}: ${why}`,
-    rows && `${training} rows to train on, ${validation} to validate`, search].filter(Boolean).join(" · ");
+    rows && `${training} training rows, ${validation} validation rows`, search].filter(Boolean).join(" · ");
   document.getElementById("columns").hidden = columns.length === 0;
-  const place = ["", "holds", "missing", "becomes"].map(key => (
-    { head: key || "column", key: column => (key ? column[key] : columns.indexOf(column)), cell: column => String(column[key || "name"] || "") }));
+  const place = Object.entries({ "": "column", holds: "values", missing: "missing", becomes: "encoding" }).map(([key, head]) => (
+    { head, key: column => (key ? column[key] : columns.indexOf(column)), cell: column => String(column[key || "name"] || "") }));
   const values = column => first.map(row => row[columns.indexOf(column)]).join(", ");
   place.push({ head: "first rows", key: values, cell: values });
   table(document.getElementById("columns"), place, [0, false])(columns);
@@ -157,7 +157,7 @@ const fine = document.getElementById("fine");
 checkButton.addEventListener("click", () => attempt(checkButton, async () => {
   fine.textContent = "";
   await check();
-  fine.textContent = "no mistakes";
+  fine.textContent = "The study file is valid.";
 }));
 beginButton.addEventListener("click", () => attempt(beginButton, async () => {
   const { study } = await ask("/studies", asked());

@@ -28,7 +28,7 @@ function curveOf(points) {
     Object.entries(attributes).forEach(([name, value]) => one.setAttribute(name, value));
     return one;
   };
-  const curve = element("svg", { viewBox: "0 0 80 18", class: "curve", role: "img", "aria-label": "the best so far" });
+  const curve = element("svg", { viewBox: "0 0 80 18", class: "curve", role: "img", "aria-label": "best value so far" });
   curve.append(element("polyline", { points: values.map(place).join(" ") }));
   return curve;
 }
@@ -46,7 +46,7 @@ function nameCell(study) {
 function archive(study) {
   const isArchived = study.label.archived;
   const button = make("button", {
-    className: "do", textContent: isArchived ? "bring back" : "archive", title: isArchived ? "" : "This list leaves it out. Nothing is deleted.",
+    className: "do", textContent: isArchived ? "Unarchive" : "Archive", title: isArchived ? "" : "Hide it from this list. Nothing is deleted.",
   });
   button.addEventListener("click", () => attempt(button, async () => {
     await ask(addressOf(study) + "/label", { archived: !isArchived });
@@ -74,7 +74,7 @@ let library = null;
 function readLibrary() {
   const failed = () => {
     library = null;
-    return new Error("the figures cannot be drawn: the library did not come");
+    return new Error("cannot draw the plots: the chart library failed to load");
   };
   library ??= new Promise((done, refuse) => {
     document.head.append(make("script", { src: "/library.js", onload: done, onerror: () => refuse(failed()) }));
@@ -114,7 +114,7 @@ function bestOfEach(metric, shown) {
     color: `hsl(${(200 + at * 137.508) % 360} 60% ${colour("--trial-light")})`,
   });
   return {
-    animation: false, aria: { enabled: true }, textStyle: { fontFamily: "inherit" },
+    animation: false, aria: { enabled: true }, textStyle: { fontFamily: getComputedStyle(document.body).fontFamily },
     grid: { left: 74, right: 24, top: 40, bottom: 46 },
     legend: { type: "scroll", textStyle: { color: colour("--ink") } },
     tooltip: { confine: true, valueFormatter: rounded },
@@ -140,20 +140,20 @@ const columns = [
   },
   { head: "trials", key: study => study.trials_ended, cell: progressOf },
   {
-    head: "best", key: study => study.best && study.best.objective,
+    head: "best value", key: study => study.best && study.best.objective,
     cell: bestOf,
   },
-  { head: "by", isShown: hasCluster, key: study => study.label.by, cell: study => study.label.by.split("@")[0] || "–" },
+  { head: "owner", isShown: hasCluster, key: study => study.label.by, cell: study => study.label.by.split("@")[0] || "–" },
   {
     head: "slots", isShown: hasCluster, key: study => study.slots,
     cell: study => (study.slots === null ? "–" : make("span", { textContent: study.slots, title: `priority ${study.priority}` })),
   },
-  { head: "where", isShown: hasCluster && !isNode, key: study => String(study.cluster), cell: study => (study.cluster ? "in the cluster" : "here") },
-  { head: "began", key: study => study.began, cell: study => when(study.began) },
-  { head: "last change", isShown: !isNode, key: study => study.last, cell: study => when(study.last) },
+  { head: "location", isShown: hasCluster && !isNode, key: study => String(study.cluster), cell: study => (study.cluster ? "cluster" : "local") },
+  { head: "started", key: study => study.began, cell: study => when(study.began) },
+  { head: "updated", isShown: !isNode, key: study => study.last, cell: study => when(study.last) },
   { head: "", key: () => 0, cell: archive },
 ].filter(({ isShown }) => isShown !== false);
-const show = table(document.getElementById("studies"), columns, [columns.findIndex(({ head }) => head === "began"), true], addressOf);
+const show = table(document.getElementById("studies"), columns, [columns.findIndex(({ head }) => head === "started"), true], addressOf);
 
 function draw() {
   const words = document.getElementById("search").value.toLowerCase().split(/\s+/).filter(Boolean);

@@ -16,19 +16,18 @@ function button(words, work, isMain) {
 }
 
 // Made once, so that nothing that somebody is typing is lost.
-const state = make("b", {});
-const progress = make("progress", { max: 1 });
-const left = make("span", {});
-const why = make("span", { className: "why" });
+const state = document.getElementById("state");
+const why = make("p", { className: "why", hidden: true });
+const labels = make("p", {});
 const pause = button("Pause", () => ask(here + "/pause", {}));
-const resume = button("Continue", () => ask(here + "/resume", {}), true);
-const cancel = button("End", async () => {
-  if (confirm("The study ends after its running units. Its results stay.")) await ask(here + "/cancel", {});
+const resume = button("Resume", () => ask(here + "/resume", {}), true);
+const cancel = button("Cancel", async () => {
+  if (confirm("Cancel this study? It stops after its running work units and keeps its results.")) await ask(here + "/cancel", {});
 });
 const extend = make("form", {},
-  make("input", { name: "trials", placeholder: "+16", ariaLabel: "trials" }), "trials",
-  make("input", { name: "epochs", placeholder: "+5", ariaLabel: "epochs" }), "epochs",
-  make("button", { textContent: "Go on with more" }));
+  make("input", { name: "trials", placeholder: "+16", ariaLabel: "additional trials" }), "trials",
+  make("input", { name: "epochs", placeholder: "+5", ariaLabel: "additional epochs" }), "epochs",
+  make("button", { textContent: "Extend" }));
 extend.addEventListener("submit", event => {
   event.preventDefault();
   // So many more: who writes 5 does not want to have fewer than there are.
@@ -40,20 +39,20 @@ extend.addEventListener("submit", event => {
   });
 });
 const label = make("form", { className: "label" },
-  make("input", { name: "tags", placeholder: "tags", ariaLabel: "tags" }),
-  make("input", { name: "note", placeholder: "a note", ariaLabel: "a note" }),
-  make("button", { textContent: "Keep" }));
+  make("input", { name: "tags", placeholder: "Tags, comma-separated", ariaLabel: "tags" }),
+  make("input", { name: "note", placeholder: "Note", ariaLabel: "note" }),
+  make("button", { textContent: "Save" }));
 label.addEventListener("submit", event => {
   event.preventDefault();
   attempt(label.lastChild, () => ask(here + "/label", Object.fromEntries(new FormData(label))));
 });
 const priority = make("input", { type: "number", min: 1, max: 100, ariaLabel: "priority" });
-const priorityLabel = make("label", { title: "Studies share the slots of the cluster in proportion to it" }, "priority ", priority);
+const priorityLabel = make("label", { title: "Studies share the cluster's slots in proportion to their priority" }, "Priority ", priority);
 priority.addEventListener("change", () => attempt(priority, () => ask(`${here}/priority/${priority.value}`, {})));
 let isGone = false;
 const remove = button("Delete", async () => {
   const isHere = about.priority === null;
-  if (!confirm(isHere ? "The run folder goes, with all results." : "The study, its results and its data go from all nodes.")) return;
+  if (!confirm(isHere ? "Delete the run folder and all its results?" : "Delete the study, its results and its data from all nodes?")) return;
   isGone = true;
   await ask(here + "/delete", {}).catch(error => {
     isGone = false;
@@ -61,9 +60,12 @@ const remove = button("Delete", async () => {
   });
   location.assign("/");
 });
-const copy = make("a", { className: "elsewhere", href: "/new?from=" + encodeURIComponent(name), textContent: "Another study like this" });
-const folder = make("a", { href: `/api/v1${here}/run`, download: "", textContent: "Download its run folder" });
-steer.append(state, why, progress, left, pause, resume, cancel, extend, priorityLabel, label, copy, folder, remove);
+const copy = make("a", { className: "do clone", href: "/new?from=" + encodeURIComponent(name), textContent: "Clone" });
+const folder = make("a", { href: `/api/v1${here}/run`, className: "do", download: "", textContent: "Download run folder" });
+steer.append(extend, pause, resume, cancel, copy, remove);
+const settings = make("section", { id: "settings" },
+  make("h2", { textContent: "Settings" }), make("div", { className: "steer" }, label, priorityLabel));
+const studyFile = make("pre", {});
 
 // What the figures show, with the units of a stretch of time and all of some trials.
 function figuresOf(time, trials) {
@@ -86,13 +88,15 @@ function showState() {
   state.textContent = about.state;
   state.className = "state-" + about.state;
   why.textContent = about.why || "";
-  progress.value = about.done;
-  left.textContent = timeLeft(about);
+  why.hidden = !about.why;
+  labels.replaceChildren(...about.label.tags.map(tag => make("small", { className: "tag", textContent: tag })), about.label.note);
+  const file = JSON.stringify(about.document, null, 2);
+  if (studyFile.textContent !== file) studyFile.textContent = file;
   pause.hidden = cancel.hidden = !isRunning;
   resume.hidden = !["paused", "interrupted"].includes(about.state);
   priorityLabel.hidden = folder.hidden = about.priority === null;
   remove.hidden = about.priority === null ? isRunning : about.state !== "ended";
-  extend.hidden = about.why === "it was cancelled";
+  extend.hidden = about.state === "ended" && /cancelled/.test(about.why);
   offer(priority, about.priority ?? "");
   offer(label.elements.tags, about.label.tags.join(", "));
   offer(label.elements.note, about.label.note);
@@ -106,14 +110,14 @@ function offer(input, value) {
 }
 
 const note = make("form", { className: "steer of-trial" },
-  make("input", { name: "note", placeholder: "a note on this trial", ariaLabel: "a note on this trial" }),
-  make("button", { textContent: "Keep" }));
+  make("input", { name: "note", placeholder: "Trial note", ariaLabel: "trial note" }),
+  make("button", { textContent: "Save" }));
 note.addEventListener("submit", event => {
   event.preventDefault();
   attempt(note.lastChild, () => ask(here + "/label", { trial: Number(detailsOf), note: note.elements.note.value }));
 });
 
-const [bestWeights, lastWeights] = ["best", "last"].map(which => button(`Download its ${which} weights`, async () => {
+const [bestWeights, lastWeights] = ["best", "last"].map(which => button(`Download ${which} weights`, async () => {
   const answer = await fetch(`/api/v1${here}/trials/${detailsOf}/weights?last=${which === "last"}`);
   if (!answer.ok) throw new Error((await answer.json()).detail);
   const [, file] = answer.headers.get("Content-Disposition").match(/"(.*)"/);
@@ -130,7 +134,7 @@ function showDetails() {
   if (trials.length !== 1 || !figuresShown) return details.replaceChildren();
   const trial = Number(trials[0]);
   const said = make("pre", { hidden: true });
-  const log = button("What it printed", async () => {
+  const log = button("Show log", async () => {
     said.textContent = await ask(`${here}/trials/${trial}/log`);
     said.hidden = false;
   });
@@ -141,7 +145,7 @@ function showDetails() {
     const text = value === null || value === undefined ? "" : String(range === "choice" ? values[value] : value);
     form.append(make("label", { htmlFor: "try-" + name, textContent: name }), make("input", { id: "try-" + name, name, defaultValue: text }));
   }
-  const go = make("button", { textContent: "Try these values next" });
+  const go = make("button", { textContent: "Enqueue trial" });
   const next = make("p", { role: "status" });
   form.append(make("span", {}), go);
   form.addEventListener("submit", event => {
@@ -158,7 +162,7 @@ function showDetails() {
   });
   const code = make("pre", { hidden: true });
   const literals = Object.entries({ Python: inPython, Rust: inRust }).map(([language, written]) =>
-    button(`Its values in ${language}`, async () => {
+    button(`Show as ${language}`, async () => {
       code.textContent = written(await configOf(trial));
       code.hidden = false;
     }));
@@ -167,7 +171,7 @@ function showDetails() {
     note,
     make("p", { className: "controls" }, bestWeights, lastWeights, ...literals), code,
     ...(isProgram ? [make("p", { className: "controls" }, log), said] : []),
-    make("details", {}, make("summary", { textContent: "Try it with other values" }), form, next));
+    make("details", {}, make("summary", { textContent: "Enqueue a modified copy" }), form, next));
 }
 
 // Names and exact values of a trial: the figures have rounded ones.
@@ -218,8 +222,6 @@ function showNewest() {
   const focusAgain = noteFocus();
   figuresShown = newest;
   show(newest);
-  document.getElementById("name").textContent = name;
-  document.title = name + " – wallaby";
   scrolling().forEach((element, at) => element.scrollTo(places[at]));
   focusAgain();
 }
@@ -227,15 +229,21 @@ function showNewest() {
 // Gives a function that puts the focus on the same control of the next drawing.
 function noteFocus() {
   const focused = document.activeElement;
-  const part = focused.closest("#ranking, #columns, #figures");
+  const part = focused.closest("#failures, #overview-plots, #best, #objective, #ranking, #columns, .plots");
   if (!part) return () => {};
   const alike = () => [...part.querySelectorAll(focused.tagName)].filter(other => other.ariaLabel === focused.ariaLabel);
   const at = alike().indexOf(focused);
   return () => alike()[at]?.focus({ preventScroll: true });
 }
 
-document.querySelector("header").after(steer);
-document.getElementById("columns").before(button("Download as CSV", async () => {
+document.title = name + " – wallaby";
+document.getElementById("name").textContent = name;
+document.getElementById("headline").after(labels);
+document.querySelector("header").append(steer);
+document.querySelector("header").after(why);
+document.getElementById("configuration").prepend(settings);
+document.getElementById("configuration").append(make("section", {}, make("div", { className: "title" }, make("h2", { textContent: "Study file" }), folder), studyFile));
+document.getElementById("columns").before(button("Download CSV", async () => {
   download(name + ".csv", await ask(here + "/table"));
 }));
 document.querySelector("#compared .wide").after(details);
@@ -258,8 +266,13 @@ follow(here + "/changes", async () => {
   const content = await asked;
   // The figures do without names.
   await Promise.all([library, nameNodes(content.units.slots).catch(() => {})]);
-  content.nodeNames = nodeNames;
-  content.ask = (time, trials) => figuresOf(time.map(Math.round).join("-"), trials);
+  // The journal cannot know that the process of a running study has died.
+  content.facts = content.facts.map(([label, text]) => [label, label === "state" && text === "running" ? about.state : text]);
+  content.live = {
+    nodeNames,
+    outlook: about.state === "ended" ? "" : [`${Math.floor(100 * about.done)}% done`, timeLeft(about)].filter(Boolean).join(", "),
+    figures: (time, trials) => figuresOf(time.map(Math.round).join("-"), trials),
+  };
   newest = content;
   showNewest();
 });

@@ -37,16 +37,23 @@ function unmarked() {
 }
 
 function hover() {
-  const [curve, parallel, overTime, , against] = figures.map(one => one.chart);
+  const [history, curve, parallel, , against] = figures.map(one => one.chart);
+  note("history", hovered(history, 0, 0));
+  const across = document.querySelector("#overview-plots select");
+  across.value = "time";
+  across.dispatchEvent(new Event("change"));
+  history.getZr().flush();
+  note("overTime", hovered(history, 0, 0));
+  document.getElementById("tab-analysis").click();
   const top = curve.getModel().getSeriesByIndex(0).getData().count() - 1;
   note("curveTrial", curves().series[0].data[top].trial);
   note("curve", hovered(curve, 0, top));
   note("parallel", hovered(parallel, 0, ranked.length - 1));
-  note("overTime", hovered(overTime, 0, 0));
   note("against", hovered(against, 0, 0));
 }
 
 function useTimeline() {
+  document.getElementById("tab-timeline").click();
   const { chart } = figures.at(-1);
   const item = bars.findIndex(at => units.partition[at] >= 0);
   const at = bars[item];
@@ -61,6 +68,7 @@ function useTimeline() {
 }
 
 function useRanking() {
+  document.getElementById("tab-trials").click();
   const rows = () => [...document.querySelectorAll("#ranking tbody tr")];
   const row = rows()[1];
   row.click();
