@@ -38,7 +38,7 @@ pub enum Code {
     Device = 5,
     /// unusable run folder: in use, from another study or a newer version, or not a run folder
     RunFolder = 6,
-    /// corrupt journal or blob
+    /// a journal, blob or backup is corrupt, or stored data is lost
     Damaged = 7,
     /// out of disk space
     StorageFull = 8,
