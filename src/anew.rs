@@ -23,11 +23,11 @@ pub(crate) fn start(arguments: impl IntoIterator<Item = OsString>) -> Error {
     let program = this_program();
     let refused = program.map(|program| std::process::Command::new(program).args(arguments).exec());
     let why = refused.unwrap_or_else(|error| error);
-    Error::Unexpected(format!("the program must start anew, and cannot: {why}"))
+    Error::Unexpected(format!("the program must restart, and cannot: {why}"))
 }
 
 /// Other systems cannot replace a process: somebody has to start it.
 #[cfg(not(unix))]
 pub(crate) fn start(_: impl IntoIterator<Item = OsString>) -> Error {
-    Error::Unexpected("only another process can go on: start the program again".to_owned())
+    Error::Unexpected("only a new process can continue: start the program again".to_owned())
 }

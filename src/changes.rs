@@ -85,11 +85,11 @@ pub(crate) fn choices(run: &Path, then: &str, now: &str) -> String {
         text += "  the data is not what it was\n";
     }
     if let Some(flags) = budget_flags(&changes) {
-        text += &format!("`wallaby extend {path}{flags}` goes on with it, with the new budget\n");
+        text += &format!("`wallaby extend {path}{flags}` continues it with the new budget\n");
     }
     let resume = resume_command(run);
     text + &format!(
-        "`{resume}` goes on with it as it was\n`--new` starts another run, and leaves this one"
+        "`{resume}` resumes it unchanged\n`--new` starts another run, and leaves this one"
     )
 }
 

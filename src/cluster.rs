@@ -34,7 +34,7 @@ use crate::error::Error;
 
 /// What stands below listings that a cluster without a leader gives.
 pub(crate) const LEADERLESS: &str =
-    "nobody leads: nothing is recorded until more than half of the voters are there\n";
+    "no leader: nothing is recorded until a quorum of the voters is up\n";
 
 /// Runs on a runtime of its own, for commands that only speak to a cluster.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

@@ -128,7 +128,7 @@ pub enum Error {
     /// The data was read before, and is not what it was; or the study's own copy of its file is
     /// not what it was.
     #[error(
-        "{data} or {study} is not what the study began with",
+        "{data} or {study} is not what the study started with",
         data = data.display(), study = study.display()
     )]
     DataChanged {
@@ -150,7 +150,7 @@ pub enum Error {
     #[error(transparent)]
     History(#[from] HistoryError),
     /// The journal's records contradict each other.
-    #[error("{path}: record {at} is damaged: {why}", path = path.display())]
+    #[error("{path}: record {at} is corrupt: {why}", path = path.display())]
     Contradiction {
         /// The journal.
         path: PathBuf,
@@ -182,7 +182,7 @@ pub enum Error {
     },
     /// A journal has a unit that starts from a state that no unit before it has made.
     #[error(
-        "{unit} cannot be done again: the journal does not tell how its state {state} was made"
+        "{unit} cannot be done again: the journal does not record how its state {state} was made"
     )]
     StateUnknown {
         /// Which unit.
@@ -291,10 +291,10 @@ impl Error {
     pub fn hint(&self, run: &Path) -> Option<String> {
         let resume = resume_command(run);
         match self.code() {
-            Code::StorageFull => {
-                Some(format!("`{resume}` goes on once there is room; nothing committed is lost"))
-            }
-            Code::Unexpected => Some(format!("`{resume}` goes on")),
+            Code::StorageFull => Some(format!(
+                "`{resume}` resumes it once there is disk space; nothing committed is lost"
+            )),
+            Code::Unexpected => Some(format!("`{resume}` resumes it")),
             _ => None,
         }
     }
@@ -318,7 +318,7 @@ fn code_of_io(error: &io::Error) -> Code {
 fn remedy(source: &io::Error) -> &'static str {
     match source.kind() {
         ErrorKind::NotFound => " in a folder that is there; make it, or choose another with --out",
-        _ if is_full(source) => " on a disk with room; choose another with --out",
+        _ if is_full(source) => " on a disk with free space; choose another with --out",
         _ => "; choose another with --out",
     }
 }

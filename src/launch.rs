@@ -77,7 +77,7 @@ pub(crate) fn read_study(
 
 /// What may stand in no study of somebody else, who may use nothing of this computer but a folder.
 fn refuse_own(what: &str) -> Result<(), Error> {
-    let help = "`wallaby submit` begins such a study where its files are";
+    let help = "`wallaby submit` starts such a study where its files are";
     Err(Error::Unfit(format!("{what}: {help}")))
 }
 
@@ -194,7 +194,7 @@ impl Understood {
             Some(format!("model.family: {refusal}"))
         });
         let mut lines: Vec<String> = refusals.chain(self.without_effect(registry)).collect();
-        if lines.iter().any(|line| line.contains("says nothing")) {
+        if lines.iter().any(|line| line.contains("has no effect")) {
             return Err(Error::Unfit(lines.join("\n")));
         }
         if lines.is_empty() {
@@ -221,9 +221,9 @@ impl Understood {
             let usual = parameters.iter().find(|it| it.name == *name).map(|it| &it.default);
             let fixed = self.spec.models.0.iter().filter_map(|model| model.get(*name));
             if searched {
-                lines.push(format!("search.space.{name}: says nothing about {task}"));
+                lines.push(format!("search.space.{name}: has no effect on {task}"));
             } else if fixed.into_iter().any(|value| usual.is_some_and(|usual| value != usual)) {
-                lines.push(format!("model.{name}: says nothing about {task}"));
+                lines.push(format!("model.{name}: has no effect on {task}"));
             }
         }
         lines
@@ -234,7 +234,7 @@ impl Understood {
         let (known, left_out) = known::read(&self.file.known, &self.spec)?;
         if !known.is_empty() {
             self.remarks.push(format!(
-                "search.known: {} results are known from the beginning, {left_out} rows say nothing here",
+                "search.known: {} results are known from the beginning, {left_out} rows do not apply",
                 known.len()
             ));
         }
@@ -361,7 +361,7 @@ pub(crate) fn source_of(file: &StudyFile, blobs: &Arc<BlobStore>) -> Box<Source>
         let again = prepare_quietly(file.clone()).map_err(|error| error.to_string())?;
         let part = again.parts.iter().find(|part| part.digest == wanted.0);
         let part =
-            part.ok_or_else(|| format!("{path}: the data has changed since the study began"))?;
+            part.ok_or_else(|| format!("{path}: the data has changed since the study started"))?;
         blobs.put_file(&part.path, wanted).map_err(|error| error.to_string())
     })
 }

@@ -82,14 +82,14 @@ pub(crate) fn predict(
     let (file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
     if facts.problem.task == Task::Own {
         return Err(Error::Usage(
-            "a program does not answer for rows, expected a study with [data]".to_owned(),
+            "a program cannot predict rows, expected a study with [data]".to_owned(),
         ));
     }
     let rows = data.read(&file.data.spec, &facts, keep, &warn)?;
     match facts.transform.horizon {
         0 => {}
-        1 => warn("each answer is for the step after its row"),
-        steps => warn(&format!("each answer is for {steps} steps after its row")),
+        1 => warn("each prediction is for the step after its row"),
+        steps => warn(&format!("each prediction is for {steps} steps after its row")),
     }
     recorded.bring_best()?;
     let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);

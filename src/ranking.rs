@@ -101,8 +101,8 @@ pub(crate) fn trials_schema(_: &mut SchemaGenerator) -> Schema {
         "properties": {
             "rank": {"type": "integer"},
             "trial": {"type": "integer"},
-            "from": {"type": ["integer", "null"], "description": "The trial from whose state it went on"},
-            "end": {"type": "string", "description": "How it has ended, in a word"},
+            "from": {"type": ["integer", "null"], "description": "The trial whose checkpoint it continued from"},
+            "end": {"type": "string", "description": "How it ended"},
             "epochs": {"type": "integer"},
             "objective": {"type": ["number", "null"]},
             "best_epoch": {"type": ["integer", "null"]},

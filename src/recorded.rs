@@ -295,7 +295,7 @@ pub(crate) fn migrate(folder: &RunFolder, _lock: &Lock) -> Result<(), Error> {
 /// Folds a journal.
 pub(crate) fn replay(folder: &RunFolder, entries: &[Entry]) -> Result<Study, Error> {
     if entries.is_empty() {
-        let why = " yet: nothing is recorded, the same run or resume goes on".to_owned();
+        let why = " yet: nothing is recorded, the same run or resume continues it".to_owned();
         return Err(Error::NoResult { run: folder.path().to_owned(), why });
     }
     let study = Study::replay(entries).map_err(|(at, why)| Error::Contradiction {

@@ -83,7 +83,7 @@ pub enum FolderError {
         found: u64,
     },
     /// `run.json` is not what was written.
-    #[error("{path} is damaged: {why}", path = path.display())]
+    #[error("{path} is corrupt: {why}", path = path.display())]
     Damaged {
         /// The file.
         path: PathBuf,

@@ -271,7 +271,7 @@ fn router(site: Site) -> Router {
         .nest("/api/v1", calls)
         .fallback(|| async { Problem::not_found("there is nothing at this address".to_owned()) })
         .method_not_allowed_fallback(|| async {
-            let words = "this address answers to another method".to_owned();
+            let words = "this URL does not accept this method".to_owned();
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, words)
         })
         .with_state(site)

@@ -21,13 +21,13 @@ pub enum Unanswered {
     #[error("this node does not lead")]
     NotHere,
     /// It has just stopped leading, and was not asked.
-    #[error("the leader has just stepped down; ask again")]
+    #[error("the leader has just stepped down; try again")]
     SteppedDown,
     /// It has stopped leading before it answered.
     #[error("the leader has stepped down before it answered")]
     BrokenOff,
     /// Too few voters are there to record anything.
-    #[error("the leader does not get an answer from the other voters")]
+    #[error("the leader gets no response from the other voters")]
     NoQuorum,
 }
 

@@ -60,7 +60,7 @@ pub enum NodeError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// Only another process gets rid of the threads of units that hang.
-    #[error("as many units hang as there are slots: the study must go on in another process")]
+    #[error("as many units hang as there are slots: the study must resume in another process")]
     WornOut,
     /// Nobody answers.
     #[error(transparent)]
@@ -72,7 +72,7 @@ pub enum NodeError {
     #[error("{0} parts of the study's data are missing")]
     DataMissing(usize),
     /// Part of the node died.
-    #[error("the node cannot go on: {0}")]
+    #[error("the node cannot continue: {0}")]
     Died(String),
 }
 

@@ -293,7 +293,7 @@ impl SupervisorState {
                     let blobs = &self.args.blobs;
                     let removed = tokio::task::block_in_place(|| blobs.remove_up_to(&blob, stamp));
                     if let Err(error) = removed {
-                        tracing::warn!(%blob, %error, "a blob that nobody needs stays");
+                        tracing::warn!(%blob, %error, "an unreferenced blob was not removed");
                     }
                 }
                 NodeCommand::List(term) => self.list(myself.clone(), term),

@@ -296,7 +296,7 @@ fn untrained() -> Failure {
 }
 
 fn refused(why: impl std::fmt::Display) -> Failure {
-    Failure::Refused(format!("refused by the model: {why}"))
+    Failure::Refused(format!("rejected by the model: {why}"))
 }
 
 /// What a model's error means for the study.

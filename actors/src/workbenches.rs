@@ -136,7 +136,7 @@ impl Workbenches {
                 Err(why) => said = why,
             }
         }
-        Err(format!("{study} cannot be learnt: {said}"))
+        Err(format!("{study} cannot be trained: {said}"))
     }
 
     /// Data from whichever node has it. Called on a trainer's thread, which may wait.

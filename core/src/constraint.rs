@@ -82,7 +82,7 @@ impl Constraint {
     pub fn parse(text: &str) -> Result<Self, NoConstraint> {
         if text.chars().count() > LENGTH_MAX {
             let found = text.chars().take(20).collect();
-            return Err(NoConstraint { expected: "at most 500 letters", found });
+            return Err(NoConstraint { expected: "at most 500 characters", found });
         }
         let test = Reader::new(text).read()?;
         Ok(Self { text: text.trim().to_owned(), test })

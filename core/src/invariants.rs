@@ -189,7 +189,7 @@ impl Auditor {
         let (durable, nodes) = (self.durable, &self.nodes);
         let account = self.accounts.get(unit.trial).ok_or_else(|| Violation {
             number: 7,
-            detail: format!("{unit} starts, but the trial is not under way"),
+            detail: format!("{unit} starts, but the trial is not running"),
         })?;
         require(7, Some(account.newest_record()) <= durable, || {
             format!("{unit} starts before {} is durable", account.newest_record())

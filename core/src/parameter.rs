@@ -110,7 +110,7 @@ impl Accepts {
     pub fn expected(&self) -> String {
         match self {
             Accepts::Bool => "true or false".to_owned(),
-            Accepts::Int { low, high } => format!("a whole number from {low} to {high}"),
+            Accepts::Int { low, high } => format!("an integer from {low} to {high}"),
             Accepts::Float { low, high, open } => {
                 let start = if *open { "above" } else { "from" };
                 let low = Value::Float(*low);
@@ -127,7 +127,7 @@ impl Accepts {
             }
             Accepts::Words(words) => format!("one of {}", words.join(", ")),
             Accepts::Ints { low, high, length } => {
-                format!("a list of at most {length} whole numbers from {low} to {high}")
+                format!("a list of at most {length} integers from {low} to {high}")
             }
         }
     }

@@ -68,7 +68,7 @@ pub(crate) fn members(file: File) -> io::Result<Vec<(String, Data)>> {
                 let packed = BufReader::new(RangeReader::new(file.clone(), range));
                 Data::Stream(Box::new(BufReader::new(DeflateDecoder::new(packed))))
             }
-            _ => return Err(broken(format!("{name} is packed in an unusual way"))),
+            _ => return Err(broken(format!("{name} uses an unsupported compression"))),
         };
         Ok((name, data))
     };

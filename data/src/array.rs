@@ -121,7 +121,7 @@ impl Layout {
             (element, [_, _, _] | [_, _, _, _]) => {
                 let (change, values) = match element {
                     Element::Float(_) => ("(255 * x)", "numbers from 0 to 1"),
-                    _ => ("x", "whole numbers from 0 to 255"),
+                    _ => ("x", "integers from 0 to 255"),
                 };
                 Err(format!(
                     "images that are not uint8; numpy: {change}.astype(\"uint8\") makes such of {values}"

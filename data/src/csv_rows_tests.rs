@@ -104,7 +104,7 @@ fn damaged_files_are_told_from_a_damaged_disk() {
     flipped[middle] ^= 0xff;
     for bytes in [&whole[..whole.len() / 2], &flipped] {
         let told = Folder::with(&[("t.csv.gz", bytes)]).mistake("t.csv.gz");
-        assert!(told.starts_with("t.csv.gz: damaged gzip ("), "{told}");
+        assert!(told.starts_with("t.csv.gz: corrupt gzip ("), "{told}");
     }
 }
 

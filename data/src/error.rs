@@ -65,7 +65,7 @@ pub enum DataError {
     },
     /// A row to predict for that the model answers with no number.
     #[error(
-        "{place}: the model has no finite answer to this row; its {column} is far from all that it learnt from"
+        "{place}: the model has no finite prediction for this row; its {column} is far outside the training range"
     )]
     NoAnswer {
         /// Where the row stands.
@@ -102,7 +102,7 @@ pub enum DataError {
         source: io::Error,
     },
     /// A packed file that cannot be unpacked.
-    #[error("{path}: damaged {packing} ({source}), expected a whole file")]
+    #[error("{path}: corrupt {packing} ({source}), expected a whole file")]
     Packed {
         /// The path as given.
         path: String,
@@ -112,7 +112,7 @@ pub enum DataError {
         source: io::Error,
     },
     /// A file that breaks off or contradicts itself.
-    #[error("{path}: damaged {format} ({reason}), expected a whole file")]
+    #[error("{path}: corrupt {format} ({reason}), expected a whole file")]
     Damaged {
         /// The path as given.
         path: String,

@@ -318,7 +318,7 @@ impl Files {
         if own != size && matches!(self.reading, Reading::Numpy | Reading::Idx) {
             let path = self.name().to_owned();
             let difference = format!("has images of {own}, not of {size} as");
-            let other = "the data that was learnt from".to_owned();
+            let other = "the training data".to_owned();
             return Err(DataError::Different { path, difference, other });
         }
         if let Reading::Images(album) = &mut self.reading {

@@ -74,7 +74,7 @@ fn element(kind: &str) -> Result<Element, String> {
         (Some('f'), Some(size @ (2 | 4 | 8))) => Ok(Element::Float(size)),
         (Some('S' | 'a'), Some(size)) => Ok(Element::Bytes(size)),
         (Some('U'), Some(letters)) => Ok(Element::Letters(letters)),
-        (Some('M' | 'm'), _) => moments(kind).ok_or_else(|| format!("moments of type {kind}")),
+        (Some('M' | 'm'), _) => moments(kind).ok_or_else(|| format!("timestamps of type {kind}")),
         (Some('O'), _) => Err("Python objects".to_owned()),
         (Some('c'), _) => Err("complex numbers".to_owned()),
         (Some('[' | 'V') | None, _) => Err("records".to_owned()),

@@ -158,7 +158,7 @@ fn what_makes_no_table_is_told() {
             "is an array of images that are not uint8; numpy: (255 * x).astype(\"uint8\") makes such of",
         ),
         (array("<f8", ""), "is an array of a single value, expected an array of numbers"),
-        (array("<f8", "9, 1"), "damaged NumPy (it ends too early), expected a whole file"),
+        (array("<f8", "9, 1"), "corrupt NumPy (it ends too early), expected a whole file"),
         (array("<f8", "0, 1"), "has columns and no row"),
     ] {
         let told = Folder::with(&[("t.npy", &array)]).mistake("t.npy");

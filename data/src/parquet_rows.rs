@@ -165,7 +165,7 @@ pub(crate) fn open_file(file: &DataFile) -> Result<SerializedFileReader<File>, D
         None => Ok(file),
         Some(kind) => {
             let (path, expected) =
-                (path.to_string(), "one packed with Snappy, Zstandard, gzip, LZ4 or Brotli");
+                (path.to_string(), "one compressed with Snappy, Zstandard, gzip, LZ4 or Brotli");
             Err(DataError::Foreign { path, kind, expected })
         }
     }
@@ -174,7 +174,7 @@ pub(crate) fn open_file(file: &DataFile) -> Result<SerializedFileReader<File>, D
 fn unknown_packing(file: &SerializedFileReader<File>) -> Option<&'static str> {
     let columns = file.metadata().row_groups().iter().flat_map(|group| group.columns());
     columns.into_iter().find_map(|column| match column.compression() {
-        Compression::LZO => Some("a Parquet file packed with LZO"),
+        Compression::LZO => Some("a Parquet file compressed with LZO"),
         _ => None,
     })
 }

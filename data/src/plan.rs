@@ -148,7 +148,7 @@ fn decided_before(
     };
     let width = transform.columns.len() + usize::from(transform.horizon == 0);
     if !has_targets || look.columns.len() != width || !transform.columns.iter().all(is_there) {
-        let problem = "the data has changed since the study began".to_owned();
+        let problem = "the data has changed since the study started".to_owned();
         return Err(DataError::Key { key: "path", problem });
     }
     let task = TaskSeen { task, why: "as in the stored study".to_owned() };
@@ -282,7 +282,7 @@ fn shown(number: f64) -> String {
 fn holds(seen: &crate::seen::Seen, parser: &Parser) -> String {
     use crate::rows::Form;
     let range = || match seen.is_whole {
-        true => format!("whole numbers from {} to {}", shown(seen.low), shown(seen.high)),
+        true => format!("integers from {} to {}", shown(seen.low), shown(seen.high)),
         false => format!("numbers from {} to {}", shown(seen.low), shown(seen.high)),
     };
     match seen.head.form {

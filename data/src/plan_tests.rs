@@ -125,12 +125,12 @@ fn the_task_follows_from_the_target() {
     let told = |outputs, why: &str| (outputs, why.to_owned());
     assert_eq!(
         task(&|row| (row % 10).to_string()),
-        told(10, "its values are all whole numbers from 0 to 9")
+        told(10, "its values are all integers from 0 to 9")
     );
     assert_eq!(task(&|row| (row % 2 * 2 + 2).to_string()), told(2, "its values are either 2 or 4"));
     assert_eq!(
         task(&|row| (row % 60 + 18).to_string()),
-        told(1, "its values are whole numbers from 18 to 77")
+        told(1, "its values are integers from 18 to 77")
     );
     assert_eq!(task(&|row| format!("{row}.25")), told(1, "its values are real numbers"));
     assert_eq!(task(&|row| format!("c{}", row % 5)), told(5, "it has 5 distinct labels"));

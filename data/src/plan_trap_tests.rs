@@ -32,7 +32,7 @@ fn points_between_thousands_are_told_by_the_numbers_beside_them() {
     let text =
         table("shop;sales;y", 90, |row| format!("{},5;{};{}", row % 4, amount(row), row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
-    assert_eq!(plan.unwrap().columns()[1].holds, "whole numbers from 300 to 9623");
+    assert_eq!(plan.unwrap().columns()[1].holds, "integers from 300 to 9623");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn numbers_that_can_be_read_in_two_ways_are_remarked() {
     let (other, _folder) = plan_of(&text, |spec| spec.decimal = Some(','));
     let other = other.unwrap();
     assert_eq!(other.remarks, [""; 0]);
-    assert!(other.columns()[0].holds.starts_with("whole numbers from 1"));
+    assert!(other.columns()[0].holds.starts_with("integers from 1"));
 }
 
 #[test]

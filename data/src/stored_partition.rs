@@ -22,7 +22,7 @@ pub enum OpenError {
     #[error("{0}")]
     Unreadable(#[from] io::Error),
     /// It has other bytes than it should have.
-    #[error("it is damaged: its bytes have digest {found}")]
+    #[error("it is corrupt: its bytes have digest {found}")]
     Damaged {
         /// BLAKE3 of what is there, in hexadecimal digits.
         found: String,

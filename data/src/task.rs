@@ -146,10 +146,10 @@ fn task_of_numbers(target: &Seen, labels: Option<usize>) -> TaskSeen {
         Some(2) => classes(format!("its values are either {low} or {high}")),
         Some(labels) if labels <= CLASSES_MAX && (0.0..=1.0).contains(&low) => {
             match labels as f64 == high - low + 1.0 {
-                true => classes(format!("its values are all whole numbers from {low} to {high}")),
-                false => values(format!("there are gaps in its whole numbers up to {high}")),
+                true => classes(format!("its values are all integers from {low} to {high}")),
+                false => values(format!("there are gaps in its integers up to {high}")),
             }
         }
-        _ => values(format!("its values are whole numbers from {low} to {high}")),
+        _ => values(format!("its values are integers from {low} to {high}")),
     }
 }

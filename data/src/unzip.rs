@@ -85,7 +85,7 @@ mod tests {
             Folder::with(&[("t.zip", &zip(&files, true))]).mistake("t.zip")
         };
         assert!(
-            told(&["[Content_Types].xml", "xl/workbook.xml"]).starts_with("t.zip: damaged xlsx")
+            told(&["[Content_Types].xml", "xl/workbook.xml"]).starts_with("t.zip: corrupt xlsx")
         );
         assert!(told(&["1.csv", "2.csv"]).starts_with("t.zip: is a ZIP archive of several files"));
         assert!(told(&[]).starts_with("t.zip: "));

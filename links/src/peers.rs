@@ -278,7 +278,7 @@ async fn collect(address: &str, mut body: Incoming, bytes_max: usize) -> Result<
         let frame = frame.map_err(|error| LinkError::broken(address, &error))?;
         if let Ok(data) = frame.into_data() {
             if whole.len() + data.len() > bytes_max {
-                let detail = format!("its answer has more than {bytes_max} bytes");
+                let detail = format!("its response has more than {bytes_max} bytes");
                 return Err(LinkError::Broken { address: address.to_owned(), detail });
             }
             whole.extend_from_slice(&data);

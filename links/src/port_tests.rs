@@ -115,8 +115,8 @@ async fn another_secret_is_refused_and_said_once() {
         let error = stranger.dial_actors(&node.address(), PATIENCE).await.unwrap_err();
         assert!(matches!(error, LinkError::OtherSecret { .. }), "{error:?}");
     }
-    let line = log.line("refused").await;
-    let words = "refused a connection from 127.0.0.1: it has another cluster secret, or none";
+    let line = log.line("rejected").await;
+    let words = "rejected a connection from 127.0.0.1: it has another cluster secret, or none";
     assert!(line.contains(words), "{line}");
     assert_eq!(node.hello().await.unwrap(), "hello");
     assert_eq!(log.lines().len(), 1);
@@ -141,7 +141,7 @@ async fn who_shows_no_certificate_is_refused() {
     let mut stream = connector.connect(Identity::server_name(), stream).await.unwrap();
     let error = stream.read_u8().await.unwrap_err();
     assert!(error.to_string().contains("CertificateRequired"), "{error}");
-    let line = log.line("refused").await;
+    let line = log.line("rejected").await;
     assert!(line.contains("it has another cluster secret, or none"), "{line}");
 }
 
@@ -169,7 +169,7 @@ async fn more_silent_strangers_than_handshakes_delay_no_peer_and_are_cut_off() {
     }
     assert_eq!(node.hello().await.unwrap(), "hello");
     assert!(start.elapsed() < LIMITS.handshake, "{:?}", start.elapsed());
-    let line = log.line("refused").await;
+    let line = log.line("rejected").await;
     assert!(line.contains("there are too many handshakes, and this was the oldest"), "{line}");
     for mut stream in silent {
         assert_eq!(rest(&mut stream).await, "", "a silent stranger is cut off");
@@ -191,7 +191,7 @@ async fn garbage_is_refused_and_does_no_harm() {
         let _ = stream.shutdown().await;
         rest(&mut stream).await;
     }
-    let line = log.line("refused").await;
+    let line = log.line("rejected").await;
     assert!(line.contains("it speaks something else than TLS 1.3"), "{line}");
     assert_eq!(node.hello().await.unwrap(), "hello");
 }

@@ -102,7 +102,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Outcome {
     ));
     report(&format!("what the cluster did after {at} is not in the backup"));
     if !restored.checkpoints {
-        report("trials that had not ended begin again: the backup was made without --checkpoints");
+        report("trials that had not ended restart: the backup was made without --checkpoints");
     }
     if restored.missing > 0 {
         report(&format!("{} blobs were missing when it was made", restored.missing));

@@ -65,7 +65,7 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> Outcome {
     if args.trial {
         trial::run(understood, registry)?;
     }
-    show(&format!("{path}: no mistakes\n"));
+    show(&format!("{path}: no errors\n"));
     Ok(Code::Done)
 }
 

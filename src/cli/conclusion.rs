@@ -37,7 +37,7 @@ pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome 
         }
         Phase::Paused(cause @ Pause::Requested) => {
             let (words, resume) = (pause_words(cause), resume_command(run.folder.path()));
-            report(&format!("paused ({words}); `{resume}` goes on"));
+            report(&format!("paused ({words}); `{resume}` resumes it"));
             Ok(Code::Paused)
         }
         Phase::Running => Ok(Code::Paused),
@@ -105,8 +105,8 @@ fn data_lost(run: &OpenRun, why: &str) -> String {
         );
     }
     format!(
-        "{why}, and {} is not the data that the study began with; once it is back, \
-         `{resume}` goes on",
+        "{why}, and {} is not the data that the study started with; once it is back, \
+         `{resume}` resumes it",
         source
     )
 }

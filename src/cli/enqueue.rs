@@ -44,7 +44,7 @@ pub(super) fn enqueue(args: &EnqueueArgs, registry: &Registry) -> Outcome {
     } else {
         let folder = RunFolder::at(&args.path.run);
         if let (Given::Idle(_), None) = (orders::give(&folder, &event)?, &remark) {
-            report(&format!("`{}` goes on with the study", resume_command(folder.path())));
+            report(&format!("`{}` resumes the study", resume_command(folder.path())));
         }
     }
     show("the configuration is tried next\n");
@@ -58,7 +58,8 @@ fn remark(recorded: &Recorded) -> Result<Option<String>, Error> {
     let spec = &study.creation.spec;
     if matches!(spec.search.policy, PolicyKind::Population { size, .. } if study.trials.len() >= size as usize)
     {
-        let why = "trains a population: its new trials go on from others, expected another policy";
+        let why =
+            "trains a population: its new trials continue from others, expected another policy";
         return Err(Error::Usage(format!("{title} {why}")));
     }
     let is_full = study.trials.len() as u64 >= study.trials_max();

@@ -81,7 +81,7 @@ pub(super) fn extend(args: &ExtendArgs, registry: &Registry) -> Outcome {
     drop(recorded);
     if let Some((client, name)) = args.path.remote()? {
         block_on(async { Ok(client.extend(name, &budget).await?) })?;
-        show(&format!("{name} goes on; `wallaby watch {name}` shows it\n"));
+        show(&format!("{name} is running; `wallaby watch {name}` shows it\n"));
         return Ok(Code::Done);
     }
     let folder = RunFolder::at(&args.path.run);
@@ -91,11 +91,11 @@ pub(super) fn extend(args: &ExtendArgs, registry: &Registry) -> Outcome {
             return run::go_on(folder, lock, args.slots, args.manner, registry);
         }
         Given::Taken => {
-            show(&format!("{path} has its new budget; the process that runs it goes on\n"))
+            show(&format!("{path} has its new budget; the process that runs it continues\n"))
         }
         Given::Waits(process) => report(&format!(
             "{path} is in use by process {process}, which does not run it: the next `wallaby resume \
-             {path}` goes on with the new budget"
+             {path}` continues with the new budget"
         )),
     }
     Ok(Code::Done)
@@ -209,7 +209,7 @@ pub(super) fn expect_more(
                 .to_owned(),
         ),
         Phase::Ended(Conclusion::Cancelled) => {
-            refuse("was cancelled, expected one that may go on".to_owned())
+            refuse("was cancelled, expected one that can be resumed".to_owned())
         }
         Phase::Ended(_)
             if budget

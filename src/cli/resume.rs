@@ -30,7 +30,7 @@ pub(super) fn resume(args: &ResumeArgs, registry: &Registry) -> Outcome {
             return Err(Error::Usage(why.to_owned()));
         }
         block_on(async { Ok(client.steer(name, Steer::Resume).await?) })?;
-        show(&format!("{name} goes on; `wallaby watch {name}` shows it\n"));
+        show(&format!("{name} is running; `wallaby watch {name}` shows it\n"));
         return Ok(Code::Done);
     }
     let folder = RunFolder::at(&args.path.run);

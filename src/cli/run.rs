@@ -414,7 +414,7 @@ async fn pause_on_signals(
     stage: Option<Stage>,
 ) {
     signals.next().await;
-    let words = "pausing after the units at hand; once more to leave at once";
+    let words = "pausing after the running units; interrupt again to exit immediately";
     aside(stage.as_ref(), || report(words));
     pausing.send_replace(true);
     let leave = async {
@@ -464,7 +464,7 @@ fn announce(run: &OpenRun, slots: u32, numerics: Digest, manner: Manner) {
         && u64::from(slots).min(trials) > u64::from(lag) + 1
     {
         report(&format!(
-            "{slots} slots, and {} trials under way at once, so that others can learn from them: \
+            "{slots} slots, and {} trials running concurrently, so that others can learn from them: \
              `--set search.lag={}` keeps all slots busy",
             lag + 1,
             2 * slots,

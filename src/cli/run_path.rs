@@ -85,6 +85,9 @@ pub(super) fn lock_run(path: &RunPath) -> Result<(Recorded, Lock), Error> {
 /// A journal that was not closed in order is no error, and no secret.
 pub(super) fn report_recovery(recovery: &Recovery) {
     if let Some(torn) = &recovery.torn {
-        report(&format!("the journal was mended: {torn}; {} records are intact", recovery.entries));
+        report(&format!(
+            "the journal was repaired: {torn}; {} records are intact",
+            recovery.entries
+        ));
     }
 }

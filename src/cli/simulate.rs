@@ -40,7 +40,7 @@ pub(super) fn simulate(args: &SimulateArgs) -> Outcome {
     }
     show(&format!(
         "{} clusters: {} studies and {} of them deleted, {} steps, {} units committed, {} given up \
-         and {} that took their nodes down, {} faults, {} letters lost and {} doubled, {} blobs \
+         and {} that took their nodes down, {} faults, {} messages lost and {} doubled, {} blobs \
          moved and {} removed, {} roll-backs, {} changes of leader, {} h of virtual time in {:.1} s; \
          {failed} broke a promise\n",
         args.seeds,

@@ -111,7 +111,7 @@ fn waits(study: &StudyInfo) -> impl Iterator<Item = String> {
 
 fn data(study: &StudyInfo) -> String {
     match study.data_lacking {
-        None => "nobody leads, so nobody knows who has it".to_owned(),
+        None => "unknown without a leader".to_owned(),
         Some(0) if study.nodes_lacking.is_some_and(|nodes| nodes > 0) => {
             "every part lies on all nodes, and they are fewer than `replicas`".to_owned()
         }

@@ -22,7 +22,7 @@ pub(super) struct PauseArgs {
 
 pub(super) fn pause(args: &PauseArgs) -> Outcome {
     let name = tell(&args.path, Steer::Pause, Event::PauseRequested)?;
-    show(&format!("{name} pauses; `wallaby resume {name}` goes on\n"));
+    show(&format!("{name} pauses; `wallaby resume {name}` resumes it\n"));
     Ok(Code::Done)
 }
 

@@ -95,7 +95,7 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
     if let Some(others) = of_other_numerics(&nodes) {
         report(&format!(
             "{others} will do no unit of this study: results there differ from the leader's in their last \
-             bits, because the device or the processor is another one"
+             bits, because the device or the CPU differs"
         ));
     }
     let mut prepared = understood.prepare(&std::env::temp_dir())?;
@@ -118,7 +118,7 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
         let copies = submitted.lacking.map_or("some".to_owned(), |copies| copies.to_string());
         report(&format!(
             "{copies} copies of its data are still to be made: until then the loss of one node can \
-             pause it; `wallaby nodes` shows who has room"
+             pause it; `wallaby nodes` shows their free disk space"
         ));
     }
     if submitted.nodes_lacking > 0 {

@@ -93,9 +93,7 @@ pub(super) fn user(args: &UserCommand) -> Outcome {
             block_on(async { Ok(client.set_user(name, &user).await?) })?;
             show(&format!("{token}\n"));
             let end = moment::minute(until);
-            report(&format!(
-                "this token is shown once; whoever has it has these rights until {end} (UTC)"
-            ));
+            report(&format!("this token is shown once; it grants this role until {end} (UTC)"));
         }
         Action::List { cluster, json } => {
             let client = cluster.client()?;

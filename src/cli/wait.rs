@@ -54,7 +54,7 @@ pub(super) fn wait(args: &WaitArgs) -> Outcome {
 
 fn paused(name: &str, cause: &Pause) -> Outcome {
     let words = pause_words(cause);
-    report(&format!("{name} is paused ({words}); `wallaby resume {name}` goes on"));
+    report(&format!("{name} is paused ({words}); `wallaby resume {name}` resumes it"));
     Ok(match cause {
         Pause::Requested | Pause::CodeChanged(_) => Code::Paused,
         Pause::StorageFull(_) => Code::StorageFull,

@@ -45,7 +45,7 @@ pub(super) fn watch(args: &WatchArgs) -> Outcome {
 /// Shows the study to its end.
 async fn follow(mut watching: Watching, manner: Manner) -> Result<Study, Error> {
     if let Phase::Paused(_) = watching.study().phase {
-        report("the study is paused; `wallaby resume` goes on");
+        report("the study is paused; `wallaby resume` resumes it");
     }
     let stage = stage(manner);
     let live =

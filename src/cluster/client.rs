@@ -298,7 +298,7 @@ fn may_be_done(trouble: &LinkError) -> bool {
 
 fn refused(status: StatusCode, words: String) -> ClusterError {
     let words = match words.is_empty() {
-        true => format!("the cluster refuses with {status}"),
+        true => format!("the cluster rejects the request with {status}"),
         false => words,
     };
     ClusterError::Refused { status: status.as_u16(), words }
@@ -308,10 +308,10 @@ fn refused(status: StatusCode, words: String) -> ClusterError {
 fn words(trouble: &LinkError) -> String {
     match trouble {
         LinkError::Unreachable { source, .. } if source.kind() == ErrorKind::ConnectionRefused => {
-            "nobody listens there".to_owned()
+            "connection refused".to_owned()
         }
         LinkError::Unreachable { source, .. } => source.to_string(),
-        LinkError::TimedOut { after, .. } => format!("no answer within {} s", after.as_secs()),
+        LinkError::TimedOut { after, .. } => format!("no response within {} s", after.as_secs()),
         LinkError::Broken { detail, .. } => format!("the connection broke: {detail}"),
         other => other.to_string(),
     }

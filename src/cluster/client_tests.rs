@@ -112,7 +112,7 @@ async fn nobody_who_answers_is_an_error_that_names_every_address() {
     assert!(error.is_outage());
     assert_eq!(error.code(), crate::error::Code::Unreachable);
     let said = error.to_string();
-    assert!(said.starts_with("no node of the cluster answers:\n"), "{said}");
+    assert!(said.starts_with("no node of the cluster responds:\n"), "{said}");
     assert!(said.contains(&first) && said.contains(&second), "{said}");
 }
 

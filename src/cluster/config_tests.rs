@@ -102,12 +102,12 @@ fn every_mistake_names_its_line_its_value_and_what_was_expected() {
         (
             "replicas = 2",
             "replicas = 0",
-            "5: cluster.replicas = 0: expected a whole number from 1 to 16",
+            "5: cluster.replicas = 0: expected an integer from 1 to 16",
         ),
         (
             "replicas = 2",
             "replicas = \"two\"",
-            "5: cluster.replicas = \"two\": expected a whole number from 1 to 16",
+            "5: cluster.replicas = \"two\": expected an integer from 1 to 16",
         ),
         (
             "replicas = 2",
@@ -212,7 +212,7 @@ fn mistakes_of_flags_and_variables_name_them() {
     assert_eq!(
         node(NODE, &Given::of(&settings, variable)).unwrap_err(),
         "--listen: node.listen = \"nowhere\": expected an address, host:port, for example \
-         127.0.0.1:7701\nWALLABY_NODE_SLOTS: node.slots = \"many\": expected a whole number from 1 \
+         127.0.0.1:7701\nWALLABY_NODE_SLOTS: node.slots = \"many\": expected an integer from 1 \
          to 1024"
     );
 }

@@ -25,7 +25,7 @@ pub enum ClusterError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// Not one node could be reached.
-    #[error("no node of the cluster answers:\n{}", list(tried))]
+    #[error("no node of the cluster responds:\n{}", list(tried))]
     NoAnswer {
         /// Each address, and what became of it.
         tried: Vec<(String, String)>,
@@ -45,7 +45,7 @@ pub enum ClusterError {
     /// Who answers is of another cluster with the same secret.
     #[error(
         "{address} belongs to cluster {found}, expected {expected}, which this secret was used with \
-         before; if the cluster was made anew, remove {file}",
+         before; if the cluster was recreated, remove {file}",
         file = file.display()
     )]
     OtherCluster {
@@ -68,7 +68,7 @@ pub enum ClusterError {
     },
     /// Nodes answer, but none leads.
     #[error(
-        "the cluster has had no leader for {} s ({words}): more than half of its voters must run",
+        "the cluster has had no leader for {} s ({words}): a quorum of its voters must run",
         waited.as_secs()
     )]
     NoLeader {
@@ -121,7 +121,7 @@ pub enum ClusterError {
         words: String,
     },
     /// A blob of which every copy is damaged.
-    #[error("every copy of blob {digest} is damaged: those of {}", nodes.join(", "))]
+    #[error("every copy of blob {digest} is corrupt: those of {}", nodes.join(", "))]
     BlobDamaged {
         /// Its name.
         digest: String,

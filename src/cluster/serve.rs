@@ -89,7 +89,7 @@ async fn run(
         ended = node.ended() => ended.map(|()| true)?,
         // It may be gone for good: nobody knows yet.
         () = signals.next() => {
-            say(&format!("{name} hands over; asked once more, it leaves at once\n"));
+            say(&format!("{name} hands over; on a second signal, it exits immediately\n"));
             tokio::select! {
                 done = node.hand_over(HAND_OVER) => done,
                 () = signals.next() => false,

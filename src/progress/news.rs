@@ -28,7 +28,7 @@ pub(crate) fn news(study: &Study, entry: &Entry) -> Option<String> {
             } else {
                 format!("from {epoch} after {visited} partitions")
             };
-            Some(format!("{trial} goes on {from}"))
+            Some(format!("{trial} continues {from}"))
         }
         Record::TrialEnded { trial, end: End::Stopped } => {
             let epoch = study.trial(*trial).map_or(Epoch(0), |trial| trial.epoch);
@@ -36,7 +36,7 @@ pub(crate) fn news(study: &Study, entry: &Entry) -> Option<String> {
         }
         Record::TrialEnded { trial, end: End::Failed(failure) } => {
             let again = if matches!(failure, Failure::TrainerLost) { " too often" } else { "" };
-            Some(format!("{trial} failed{again}; the study goes on"))
+            Some(format!("{trial} failed{again}; the study continues"))
         }
         _ => None,
     }

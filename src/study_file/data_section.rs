@@ -133,7 +133,7 @@ pub(super) fn check(
     let section = Section::of(root, "data", report);
     if let Some(program) = program {
         if let Some(node) = root.get("data") {
-            let problem = format!("says nothing where model.{program} reads data of its own");
+            let problem = format!("has no effect where model.{program} reads data of its own");
             report.add(node.origin, "data", None, problem, None);
         }
         let nowhere = Source { folder: PathBuf::from(folder), ..Source::default() };
@@ -179,8 +179,8 @@ pub(super) fn check(
     if (window > 1 || horizon > 0) && spec.time.is_none() {
         let key = if window > 1 { "window" } else { "horizon" };
         if let Some(field) = section.get(key) {
-            let problem = "the steps of a series have an order, expected `time`, the column that \
-                           tells it";
+            let problem =
+                "the steps of a series have an order, expected `time`, the column that gives it";
             field.remark(problem, report);
         }
     }

@@ -111,7 +111,7 @@ impl<'a> Field<'a> {
         let fitting = number.filter(|number| range.contains(number));
         if fitting.is_none() {
             let (low, high) = (range.start(), range.end());
-            self.wrong(format!("expected a whole number from {low} to {high}"), report);
+            self.wrong(format!("expected an integer from {low} to {high}"), report);
         }
         fitting
     }

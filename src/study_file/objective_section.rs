@@ -142,7 +142,7 @@ pub(super) fn check(
             objective.metrics.iter().find(is_unknown).filter(|_| direction.is_none())
         {
             let expected =
-                format!("maximize or minimize: nothing tells what is better of {name:?}");
+                format!("maximize or minimize: the direction cannot be inferred from {name:?}");
             section.require("direction", &expected, report);
         }
     }

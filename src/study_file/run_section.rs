@@ -60,7 +60,7 @@ pub(super) fn check(root: &Table, report: &mut Report) -> RunSection {
 }
 
 fn address_of(field: &Field<'_>, report: &mut Report) -> Option<String> {
-    let expected = "expected an address that begins with https:// or http://";
+    let expected = "expected a URL that starts with https:// or http://";
     let address = field.text(expected, report)?;
     if !address.starts_with("https://") && !address.starts_with("http://") {
         field.wrong(expected, report);

@@ -74,7 +74,7 @@ pub(super) fn check(
         (policy, model.program(), section.get("policy"))
     {
         let problem = format!(
-            "expected another policy: nobody knows which parameters model.{program} could change on the way"
+            "expected another policy: it is unknown which parameters model.{program} can change during training"
         );
         field.wrong(problem, report);
     }
@@ -117,7 +117,7 @@ fn inputs(section: &Section<'_>, policy: PolicyKind, report: &mut Report) -> Inp
     }
     let is_named = is_named.unwrap_or(!arrives);
     if let (Some(field), false) = (&lag, is_named) {
-        field.remark("says nothing where decisions rest on what has arrived", report);
+        field.remark("has no effect where decisions rest on what has arrived", report);
     }
     match lag.and_then(|field| field.whole(LAGS, report)) {
         _ if !is_named => Inputs::Arrived,

@@ -49,7 +49,7 @@ pub(super) async fn answer(
     let visitor = visitor.ok_or_else(|| failed("nobody has asked"))?;
     if visitor.rights < call.rights() {
         let words =
-            format!("expected somebody with the role {}, not {}", call.rights(), visitor.rights);
+            format!("expected a user with the role {}, not {}", call.rights(), visitor.rights);
         return Err(Problem::new(StatusCode::FORBIDDEN, words));
     }
     let (arguments, study) = arguments(call, &site, &given)?;
@@ -79,7 +79,7 @@ pub(super) async fn answer(
     let permits = if is_archive { &site.archives } else { &site.permits };
     let permit = tokio::time::timeout(PATIENCE, Arc::clone(permits).acquire_owned()).await;
     let Ok(Ok(permit)) = permit else {
-        let words = "too much is asked at once, expected less".to_owned();
+        let words = "server busy: too many concurrent requests; retry later".to_owned();
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, words));
     };
     let work = move || match call.answer {

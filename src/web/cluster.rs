@@ -28,7 +28,7 @@ async fn pass_on(
     let cluster = site.cluster.filter(|_| site.is_node).ok_or_else(nothing)?;
     let needed = rights(request.method(), request.uri().path()).ok_or_else(nothing)?;
     if visitor.rights < needed {
-        let words = format!("expected somebody with the role {needed}");
+        let words = format!("expected a user with the role {needed}");
         return Err(Problem::new(StatusCode::FORBIDDEN, words));
     }
     let is_new_study = request.uri().path() == "/v1/studies" && request.method() == Method::POST;
@@ -47,7 +47,7 @@ async fn without_programs(request: Request) -> Result<Request, Problem> {
     let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|error| wrong(error.to_string()))?;
     let creation: Creation = decode(&body).map_err(|error| wrong(format!("no study: {error}")))?;
     if creation.spec.models.0.iter().any(|model| model.contains_key(FOLDER)) {
-        let words = "a study with programs: expected somebody with the role admin, or nodes that run as root \
+        let words = "a study with programs: expected a user with the role admin, or nodes that run as root \
                      and give programs users of their own";
         return Err(Problem::new(StatusCode::FORBIDDEN, words.to_owned()));
     }

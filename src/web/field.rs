@@ -52,9 +52,9 @@ impl Field {
         let (fits, expected) = match self.kind {
             Kind::Text | Kind::Input => (value.is_string(), "a text"),
             Kind::Word(words) => (words.iter().any(|word| value == word), &*words.join(" or ")),
-            Kind::Count => (value.is_u64(), "a whole number"),
+            Kind::Count => (value.is_u64(), "an integer"),
             Kind::Number => (value.is_number(), "a number"),
-            Kind::Amount => (value.is_u64() || value.is_string(), "a whole number, or \"+N\""),
+            Kind::Amount => (value.is_u64() || value.is_string(), "an integer, or \"+N\""),
             Kind::Bool | Kind::Switch => (value.is_boolean(), "true or false"),
             Kind::Config => (value.is_object(), "an object"),
         };

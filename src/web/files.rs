@@ -59,7 +59,7 @@ async fn keep(
         return Err(Problem::not_found(format!("{name:?}: expected the name of a file")));
     }
     if visitor.rights < Rights::User {
-        let words = format!("expected somebody with the role {}", Rights::User);
+        let words = format!("expected a user with the role {}", Rights::User);
         return Err(Problem::new(StatusCode::FORBIDDEN, words));
     }
     let folder = site.runs.join(FOLDER);

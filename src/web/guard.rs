@@ -110,7 +110,7 @@ impl Guard {
         let host = text(header::HOST).unwrap_or_default();
         let own = ["127.0.0.1", "localhost"].map(|name| format!("{name}:{}", self.port));
         if matches!(&*self.keys, Keys::Own { .. }) && !own.iter().any(|own| own == host) {
-            let words = "this server is for this computer only, expected 127.0.0.1 as its name";
+            let words = "this server is for this machine only, expected 127.0.0.1 as its name";
             return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, words.to_owned()));
         }
         let origin =
@@ -122,7 +122,7 @@ impl Guard {
         match is_own && origin.is_none_or(|origin| origin == host) {
             true => Ok(()),
             false => {
-                let words = "pages of others may not ask here".to_owned();
+                let words = "cross-origin requests are not allowed".to_owned();
                 Err(Problem::new(StatusCode::FORBIDDEN, words))
             }
         }

@@ -138,7 +138,7 @@ fn a_run_that_had_not_recorded_its_data_begins_with_no_other() {
     let data = sandbox.read("classes.csv");
     sandbox.write("classes.csv", format!("{data}0,0,0,0,class-0\n"));
     let refused = sandbox.wallaby(&["resume", "begun"]).finish().expect(4);
-    refused.complains("classes.csv or begun/study.json is not what the study began with");
+    refused.complains("classes.csv or begun/study.json is not what the study started with");
     sandbox.write("classes.csv", data);
     sandbox.wallaby(&["resume", "begun"]).finish().expect(0);
     assert_eq!(sandbox.hashes("begun"), sandbox.hashes("undisturbed"));
@@ -152,7 +152,7 @@ fn a_process_that_dies_in_the_middle_of_a_unit_costs_only_that_unit() {
     assert_eq!((died.code(), died.signal()), (None, Some(6)), "{died:#?}");
     let again = sandbox.study("run", &["--quiet"]).faults("abort:2:2").finish();
     assert_eq!(again.signal(), Some(6), "the same unit kills it again: {again:#?}");
-    sandbox.run("run", &[]).complains("the journal was mended: it was not closed");
+    sandbox.run("run", &[]).complains("the journal was repaired: it was not closed");
     assert_eq!(sandbox.hashes("run"), expected);
     assert_every_unit_was_done_once(&RunRecord::read(&sandbox.path("run")));
 }

@@ -43,7 +43,7 @@ fn a_run_without_any_of_its_blobs_starts_its_trials_again_to_the_same_end() {
     paused(&sandbox, "run");
     fs::remove_dir_all(sandbox.path("run/blobs")).unwrap();
     let resumed = sandbox.wallaby(&["resume", "run"]).finish().expect(0);
-    assert!(resumed.out.contains("goes on from its start"), "{}", resumed.out);
+    assert!(resumed.out.contains("continues from its start"), "{}", resumed.out);
     assert_eq!(sandbox.hashes("run"), expected);
     sandbox.wallaby(&["verify", "run"]).finish().expect(0);
 }
@@ -69,8 +69,8 @@ fn a_partition_that_is_nowhere_pauses_the_study_until_its_source_is_back() {
     fs::rename(sandbox.path("classes.csv"), sandbox.path("elsewhere.csv")).unwrap();
     let stopped = sandbox.wallaby(&["resume", "run"]).finish().expect(7);
     let stopped = stopped.complains("no living node holds partition 1");
-    let stopped = stopped.complains("classes.csv is not the data that the study began with");
-    stopped.complains("`wallaby resume run` goes on");
+    let stopped = stopped.complains("classes.csv is not the data that the study started with");
+    stopped.complains("`wallaby resume run` resumes it");
     let pause = RunRecord::read(&sandbox.path("run")).records.pop();
     assert!(matches!(pause, Some(Record::StudyPaused { cause: Pause::DataLost(_) })), "{pause:?}");
 

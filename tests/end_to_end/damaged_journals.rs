@@ -36,7 +36,7 @@ fn a_torn_or_lengthened_tail_is_mended_and_said_so() {
         let file = OpenOptions::new().write(true).open(&journal).unwrap();
         file.set_len(length.checked_add_signed(change).unwrap()).unwrap();
         let resumed = sandbox.wallaby(&["resume", run]).finish().expect(0);
-        let resumed = resumed.complains("the journal was mended: it was not closed");
+        let resumed = resumed.complains("the journal was repaired: it was not closed");
         resumed.complains(words);
         assert_eq!(sandbox.hashes(run), expected);
     }
@@ -60,7 +60,7 @@ fn a_changed_byte_anywhere_is_named_or_harmless() {
             Some(7) => {
                 named += 1;
                 assert_eq!(read.out, "", "byte {at}: nothing of it is used");
-                read.complains("damaged/journal.redb is damaged");
+                read.complains("damaged/journal.redb is corrupt");
             }
             _ => panic!("byte {at}: {read:#?}"),
         }

@@ -25,7 +25,7 @@ fn a_model_that_panics_fails_its_trial_after_three_tries_and_no_other() {
     assert_eq!(run.out.matches("the model panicked: injected into trial 3").count(), 3, "{run:#?}");
     assert_eq!(run.err.lines().count(), 2, "only the summary of failures: {}", run.err);
     assert!(run.err.contains("1 × the model panicked"));
-    assert!(run.out.contains("trial 3 failed; the study goes on"));
+    assert!(run.out.contains("trial 3 failed; the study continues"));
     let hashes = sandbox.hashes("run");
     assert!(hashes.contains("3 0 -\n"), "{hashes}");
     assert_eq!(without_trial(&hashes, "3"), without_trial(&expected, "3"));
@@ -94,7 +94,7 @@ fn a_model_that_hangs_fails_its_trial_and_frees_its_slot() {
     let run = sandbox.study("run", &arguments).faults("hang:3").finish().expect(0);
     assert!(run.out.contains("it hung: no batch for"), "{run:#?}");
     // After the third time only another process gets rid of the threads, and goes on by itself.
-    assert!(run.err.contains("must go on in another process"), "{run:#?}");
+    assert!(run.err.contains("must resume in another process"), "{run:#?}");
     assert!(run.out.contains(" failed "), "{run:#?}");
     let hashes = sandbox.hashes("run");
     assert!(hashes.contains("3 0 -\n"), "{hashes}");

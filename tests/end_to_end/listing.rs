@@ -30,7 +30,7 @@ fn a_list_tells_what_became_of_every_run() {
         "{}",
         table.out
     );
-    table.complains("runs/broken/run.json is damaged");
+    table.complains("runs/broken/run.json is corrupt");
 }
 
 fn state_of(run: &Json) -> (&str, &str) {

@@ -62,7 +62,7 @@ fn last_screen(finished: &Finished) -> String {
 /// Nothing of the view is left on the terminal.
 #[track_caller]
 fn assert_no_leftovers(screen: &str) {
-    for leftover in ["█", "░", "slot 0", "under way", "best  "] {
+    for leftover in ["█", "░", "slot 0", "running", "best  "] {
         assert!(!screen.contains(leftover), "{leftover:?} is left:\n{screen}");
     }
 }
@@ -77,7 +77,7 @@ fn the_view_shows_slots_and_leaves_only_the_results() {
     let screen = last_screen(&finished);
     assert_no_leftovers(&screen);
     assert!(screen.contains("\nrunning small in run: "), "{screen}");
-    assert_eq!(screen.matches("\ntrial 3 failed; the study goes on\n").count(), 1, "{screen}");
+    assert_eq!(screen.matches("\ntrial 3 failed; the study continues\n").count(), 1, "{screen}");
     assert!(screen.contains("\nresults in run: best/"), "{screen}");
 }
 
@@ -122,7 +122,7 @@ fn a_pause_leaves_a_clean_terminal() {
     let screen = last_screen(&finished);
     assert_no_leftovers(&screen);
     assert!(screen.contains("\nwallaby: pausing after the units at hand"), "{screen}");
-    assert!(screen.ends_with("`wallaby resume run` goes on"), "{screen}");
+    assert!(screen.ends_with("`wallaby resume run` resumes it"), "{screen}");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! Only on systems with signals; what needs more (a disk to fill) says so when it is skipped.
 
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 mod browser;
 mod clean;

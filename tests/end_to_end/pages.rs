@@ -118,7 +118,7 @@ fn every_key_of_a_study_is_documented() {
         let help = parameter.help.trim_end_matches('.');
         text += &format!("| `{name}` | {expected} | `{default}` | {having} | {help} |\n");
     }
-    text += "\n## Metrics\n\n| Metric | Better | What it is |\n|---|---|---|\n";
+    text += "\n## Metrics\n\n| Metric | Better | Definition |\n|---|---|---|\n";
     for metric in METRICS {
         let better = if metric.more_is_better { "more" } else { "less" };
         text += &format!("| `{}` | {better} | {} |\n", metric.name, metric.about);

@@ -21,7 +21,7 @@ fn a_signal_pauses_in_order_and_says_how_to_go_on() {
         let paused = process.finish().expect(12);
         assert_eq!(paused.events_named("study_paused")[0]["cause"], "requested");
         assert_eq!(paused.events().last().unwrap()["phase"], "paused");
-        let paused = paused.complains(&format!("`wallaby resume {signal}` goes on"));
+        let paused = paused.complains(&format!("`wallaby resume {signal}` resumes it"));
         let record = RunRecord::read(&sandbox.path(signal));
         assert!(is_requested_pause(record.records.last().unwrap()), "{paused:#?}");
 

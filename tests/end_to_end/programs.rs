@@ -156,7 +156,7 @@ fn what_a_program_does_not_have_is_told_before_it_runs() {
     let odd = format!("{model}[objective]\nmetric = \"reward\"\n");
     refused(&odd, "objective.direction: missing, expected maximize or minimize");
     let data = format!("{model}[data]\npath = \"a.csv\"\n[objective]\nmetric = \"loss\"\n");
-    refused(&data, "data: says nothing where model.command reads data of its own");
+    refused(&data, "data: has no effect where model.command reads data of its own");
     refused(
         "[model]\nfamily = \"command\"\n[objective]\nmetric = \"loss\"\n",
         "model.command: missing",

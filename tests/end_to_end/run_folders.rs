@@ -107,7 +107,7 @@ fn a_damaged_run_json_is_named() {
     for text in ["", "{", "{}", "[1]", "{\"format\": 1}", "{\"format\": \"one\"}"] {
         sandbox.write("undisturbed/run.json", text);
         let refused = sandbox.wallaby(&["resume", "undisturbed"]).finish().expect(6);
-        refused.complains("undisturbed/run.json is damaged");
+        refused.complains("undisturbed/run.json is corrupt");
     }
 }
 

@@ -76,10 +76,10 @@ fn every_mistake_of_a_study_file_is_told_at_once_with_its_line() {
     assert_eq!(lines.len(), 4, "{}", refused.err);
     for (line, words) in lines.iter().zip([
         "wallaby: wrong.toml:3: study.sede = 3: unknown key",
-        "wallaby: wrong.toml:7: data.partitions = -1: expected a whole number from 1 to 65536",
+        "wallaby: wrong.toml:7: data.partitions = -1: expected an integer from 1 to 65536",
         "wallaby: wrong.toml:9: search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2; \
          did you mean \"random\"?",
-        "wallaby: wrong.toml:12: budget.epochs = 0: expected a whole number",
+        "wallaby: wrong.toml:12: budget.epochs = 0: expected an integer",
     ]) {
         assert!(line.starts_with(words), "{line}");
     }
@@ -204,7 +204,7 @@ fn a_place_that_cannot_be_written_to_is_told_in_words() {
     told(6, &["run", "study.toml", "--run", "study.toml/x"], "a part of the path is a file");
     told(6, &["show", "study.toml"], "study.toml is not a run folder");
     sandbox.write("run/run.json", b"\xff{");
-    told(6, &["show", "run"], "run/run.json is damaged: it is not UTF-8");
+    told(6, &["show", "run"], "run/run.json is corrupt: it is not UTF-8");
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn a_study_of_somebody_else_reads_only_what_was_uploaded() {
         "data.test=\"/etc/passwd\"",
         "search.known=\"run\"",
     ] {
-        confined(&["--set", setting]).complains("`wallaby submit` begins such a study");
+        confined(&["--set", setting]).complains("`wallaby submit` starts such a study");
     }
     let program = "[model]\ncommand = \"cat /etc/passwd\"\n[objective]\nmetric = \"loss\"\n";
     sandbox.write("theirs.toml", program);

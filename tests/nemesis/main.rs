@@ -14,7 +14,7 @@
 //! schedule and runs by their names, `WALLABY_NEMESIS_SOAK` the seconds of the soak.
 
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the table is for reading")]
 
 mod docker;

@@ -41,7 +41,7 @@ pub enum ConformanceError {
         last: f64,
     },
     /// A damaged state was taken for a state.
-    #[error("a state damaged at byte {0} was restored, expected UnitError::BadState")]
+    #[error("a state corrupted at byte {0} was restored, expected UnitError::BadState")]
     DamageAccepted(usize),
     /// Batches were not told, or not all of them.
     #[error("{step} told of {done} batches of {expected}, expected batch_done after each of them")]

@@ -42,13 +42,13 @@ pub enum DeviceError {
     #[error("this build has no {0}: build with --features {0}")]
     NotBuilt(DeviceKind),
     /// The machine has no such card, or nothing that speaks for it.
-    #[error("no card is found through {kind}: {}", hint(*kind))]
+    #[error("no GPU is found through {kind}: {}", hint(*kind))]
     Absent {
         /// What was asked for.
         kind: DeviceKind,
     },
     /// The card is a program that runs on the processor, slower than `cpu`.
-    #[error("{name} is software that runs on the processor: cpu is faster")]
+    #[error("{name} is software that runs on the CPU: cpu is faster")]
     Software {
         /// The name that it gives itself.
         name: String,
@@ -60,7 +60,7 @@ pub enum DeviceError {
         name: String,
     },
     /// The card is there, beside a better one of another model: the results of the two would differ.
-    #[error("{name} is of another model than the first card, so its results would differ")]
+    #[error("{name} is of another model than the first GPU, so its results would differ")]
     Odd {
         /// The name that it gives itself.
         name: String,
@@ -72,7 +72,7 @@ fn hint(kind: DeviceKind) -> &'static str {
     match kind {
         DeviceKind::Cuda => {
             "if there is one, its driver (libcuda) is missing, CUDA_VISIBLE_DEVICES hides it, or this \
-             container was started without cards"
+             container was started without GPUs"
         }
         _ => {
             "if there is one, its driver for Vulkan is missing, or this container was started without it"

@@ -37,7 +37,7 @@ impl<'a> Settings<'a> {
     /// # Errors
     /// It is missing or no such number.
     pub fn count(self, name: &str) -> Result<usize, UnitError> {
-        self.read(name, "a whole number", as_count)
+        self.read(name, "an integer", as_count)
     }
 
     /// `true` or `false`.
@@ -66,7 +66,7 @@ impl<'a> Settings<'a> {
     /// It is missing or no such list.
     pub fn counts(self, name: &str) -> Result<Vec<usize>, UnitError> {
         let list = |value: &'a Value| value.as_list()?.iter().map(as_count).collect();
-        self.read(name, "a list of whole numbers", list)
+        self.read(name, "a list of integers", list)
     }
 
     /// The activation function.
@@ -108,7 +108,7 @@ mod tests {
         let parameter = Parameter::new("layers", Accepts::Int { low: 1, high: 4 }, 1, "");
         let config = Config::from([("layers".to_owned(), Value::Int(9))]);
         let error = Settings(&config).check(std::slice::from_ref(&parameter)).unwrap_err();
-        let text = "parameter layers is 9, expected a whole number from 1 to 4";
+        let text = "parameter layers is 9, expected an integer from 1 to 4";
         assert_eq!(error.to_string(), text);
         let error = Settings(&Config::new()).check(&[parameter]).unwrap_err();
         assert!(error.to_string().starts_with("parameter layers is missing"));

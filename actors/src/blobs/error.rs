@@ -16,7 +16,7 @@ pub enum BlobError {
         digest: Digest,
     },
     /// The file's bytes are not those of the blob; they must not be used.
-    #[error("blob {} is damaged: its digest is {found}, expected {expected}", path.display())]
+    #[error("blob {} is corrupt: its digest is {found}, expected {expected}", path.display())]
     Damaged {
         /// The blob's file.
         path: PathBuf,

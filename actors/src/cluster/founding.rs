@@ -43,7 +43,7 @@ pub(super) async fn belong_somewhere(
                 FoundingStep::Found => {
                     let cluster = ClusterId(boot() ^ me.0.rotate_left(24));
                     keeper.open(cluster).await?.found(&[me]).await?;
-                    tracing::info!(%cluster, "this node founds a cluster");
+                    tracing::info!(%cluster, "this node bootstraps a cluster");
                 }
                 FoundingStep::Wait if founding.backs() != backed => {
                     let backs = founding.backs().map_or(String::new(), |node| node.0.to_string());
@@ -96,7 +96,7 @@ impl Waiting {
         }
         keeper.folder.begin_again(boot(), None)?;
         Err(ClusterNodeError::BeginsAgain(format!(
-            "cluster {cluster} was never founded: this node looks for another one"
+            "cluster {cluster} was never bootstrapped: this node looks for another one"
         )))
     }
 
@@ -110,11 +110,11 @@ impl Waiting {
             tracing::warn!(
                 there,
                 expected,
-                "waiting for other nodes: a new cluster begins when as many are there as are to vote \
+                "waiting for other nodes: a new cluster starts once all its voters are up \
                  (--voters)"
             );
         } else {
-            tracing::warn!(there, expected, "waiting for the cluster to be founded");
+            tracing::warn!(there, expected, "waiting for the cluster to bootstrap");
         }
     }
 }

@@ -26,7 +26,7 @@ const FILE: &str = "node.json";
 pub enum IdentityError {
     /// The file is not what was written.
     #[error(
-        "{path} is damaged: {why}; restore it, or move the whole folder away: the node then joins as a \
+        "{path} is corrupt: {why}; restore it, or move the whole folder away: the node then joins as a \
          new one, and what only this folder holds is lost to the cluster",
         path = path.display()
     )]
@@ -156,7 +156,7 @@ mod tests {
         assert!(other.contains("another secret"), "{other}");
         fs::write(folder.path().join(FILE), "{}").unwrap();
         let damaged = Identity::read(folder.path(), "c").unwrap_err().to_string();
-        assert!(damaged.contains("is damaged"), "{damaged}");
+        assert!(damaged.contains("is corrupt"), "{damaged}");
     }
 
     #[test]

@@ -166,10 +166,10 @@ pub enum ClusterNodeError {
         path: PathBuf,
     },
     /// Only another process gets rid of the threads of units that hang.
-    #[error("as many units hang as there are slots: the node must start anew")]
+    #[error("as many units hang as there are slots: the node must restart")]
     WornOut,
     /// Part of the node died.
-    #[error("the node cannot go on: {0}")]
+    #[error("the node cannot continue: {0}")]
     Died(String),
 }
 

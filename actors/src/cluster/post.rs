@@ -40,13 +40,13 @@ pub enum PostError {
     #[error("there is no session with the peer")]
     NoSession,
     /// The letter is larger than [`LETTER_BYTES_MAX`].
-    #[error("a letter has at most {LETTER_BYTES_MAX} bytes, this one {bytes}")]
+    #[error("a message has at most {LETTER_BYTES_MAX} bytes, this one {bytes}")]
     TooLarge {
         /// Its size.
         bytes: usize,
     },
     /// The peer has not yet taken the letters before it.
-    #[error("the peer has {WINDOW_BYTES} bytes of letters still to take")]
+    #[error("the peer has {WINDOW_BYTES} bytes of messages still to take")]
     Backlogged,
 }
 
@@ -225,8 +225,8 @@ impl Receiver {
     fn complain(&mut self, from: Option<String>, why: &dyn std::fmt::Display) {
         let Some(due) = self.complaints.note(Instant::now(), from) else { return };
         // As a field it is quoted: a name is whatever somebody sends.
-        let from = due.about.flatten().unwrap_or_else(|| "somebody".to_owned());
-        tracing::warn!(from, times = due.times, "dropped a letter: {why}");
+        let from = due.about.flatten().unwrap_or_else(|| "a peer".to_owned());
+        tracing::warn!(from, times = due.times, "dropped a message: {why}");
     }
 }
 

@@ -81,7 +81,7 @@ async fn what_a_failed_fetch_left_is_used_by_the_next_one() {
     assert_eq!(
         failed.to_string(),
         format!(
-            "blob {digest} cannot be fetched: {breaks}: it refuses with 503 Service Unavailable: busy"
+            "blob {digest} cannot be fetched: {breaks}: it rejects the request with 503 Service Unavailable: busy"
         )
     );
     taker.fetch(digest, &[&giver.address]).await.unwrap();

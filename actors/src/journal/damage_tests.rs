@@ -116,7 +116,7 @@ fn a_file_that_is_no_journal_is_refused() {
     ] {
         std::fs::write(&path, bytes).unwrap();
         let error = read_journal(&path).unwrap_err().to_string();
-        assert_eq!(error, format!("journal file {} is damaged: {found}", path.display()));
+        assert_eq!(error, format!("journal file {} is corrupt: {found}", path.display()));
     }
 }
 

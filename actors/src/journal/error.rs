@@ -13,7 +13,7 @@ use wallaby_core::ids::{NodeId, Seq, Term};
 #[non_exhaustive]
 pub enum JournalError {
     /// Stored bytes are not what was written, and nothing of them may be used.
-    #[error("journal {place} {} is damaged: {found}", path.display())]
+    #[error("journal {place} {} is corrupt: {found}", path.display())]
     Damaged {
         /// The journal's file.
         path: PathBuf,
@@ -116,7 +116,7 @@ pub enum JournalError {
         term: Term,
     },
     /// Too few members answered in time. What was asked may or may not come to pass.
-    #[error("too few members of journal {} answer, expected more than half of its voters", path.display())]
+    #[error("too few members of journal {} respond, expected a quorum of its voters", path.display())]
     NoQuorum {
         /// The journal's file.
         path: PathBuf,

@@ -143,7 +143,7 @@ impl Member {
         match self.raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await {
             Ok(()) => Ok(()),
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
-                Err(self.unchanged("it is founded already".to_owned()))
+                Err(self.unchanged("it is already bootstrapped".to_owned()))
             }
             Err(RaftError::APIError(error)) => Err(self.unchanged(error.to_string())),
             Err(error) => Err(self.stopped(&error)),

@@ -68,7 +68,7 @@ async fn a_journal_is_founded_once_and_several_may_try_at_the_same_moment() {
     members.all_have(&numbered(0..3)).await;
     assert!(members.nodes.iter().all(|node| members.journal(*node).is_founded()));
     let again = refused(members.journal(THREE).found(&members.nodes).await).to_string();
-    assert!(again.ends_with("stay as they are: it is founded already"), "{again}");
+    assert!(again.ends_with("stay as they are: it is already bootstrapped"), "{again}");
     members.stop_all().await;
 }
 

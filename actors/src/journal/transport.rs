@@ -54,7 +54,7 @@ pub enum TransportError {
     #[error("cannot be reached: {0}")]
     Unreachable(String),
     /// It did not answer in time.
-    #[error("did not answer in time")]
+    #[error("did not respond in time")]
     TimedOut,
     /// It answered that it could not.
     #[error("refused: {0}")]

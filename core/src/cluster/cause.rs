@@ -118,8 +118,8 @@ impl Cause {
         match self {
             Cause::NoMajority { missing, .. } => {
                 format!(
-                    "start {}, with the data that they have; if that is lost for good, \
-                     `wallaby recover --help` says how to go on without",
+                    "start {}, with the data that they have; if that is permanently lost, \
+                     `wallaby recover --help` explains how to continue without it",
                     together(missing, "or")
                 )
             }
@@ -144,7 +144,7 @@ impl Cause {
             Cause::NoOpenNode { .. } => "add a node, or start one again".to_owned(),
             Cause::NoSpace { .. } => {
                 "free some space there; the nodes try again by themselves, and `wallaby resume` \
-                 goes on with a study that has paused"
+                 continues a paused study"
                     .to_owned()
             }
             Cause::NoFreeSlot { study, .. } => {
@@ -172,7 +172,7 @@ impl fmt::Display for Cause {
             Cause::DataLost { data, there, away } => {
                 write!(f, "no readable copy of {}", together(data, "and"))?;
                 let damaged = |f: &mut fmt::Formatter<'_>| {
-                    write!(f, "what {} had is damaged or gone", together(there, "and"))
+                    write!(f, "what {} had is corrupt or gone", together(there, "and"))
                 };
                 match (there.is_empty(), away.is_empty()) {
                     (true, true) => Ok(()),
@@ -185,8 +185,7 @@ impl fmt::Display for Cause {
             }
             Cause::NoRoomForData { data, bytes, room } => write!(
                 f,
-                "{data} has {bytes} bytes, and no node that can compute the study has room for \
-                 more than {room}"
+                "{data} has {bytes} bytes, and no node that can compute the study has disk space for more than {room}"
             ),
             Cause::NoNodeOfClass { class, others } => {
                 let class = &class.to_string()[..8];
@@ -235,7 +234,7 @@ fn together(names: &[String], word: &str) -> String {
     match named.split_last() {
         Some((last, [])) => last.clone(),
         Some((last, first)) => format!("{} {word} {last}", first.join(", ")),
-        None => "nobody".to_owned(),
+        None => "no node".to_owned(),
     }
 }
 
@@ -261,12 +260,12 @@ mod tests {
         };
         assert_eq!(
             lost(&["a", "b"], &[]),
-            "no readable copy of partition 3: what a and b had is damaged or gone"
+            "no readable copy of partition 3: what a and b had is corrupt or gone"
         );
         assert_eq!(lost(&[], &["a"]), "no readable copy of partition 3: a is away");
         assert_eq!(
             lost(&["c"], &["a", "b"]),
-            "no readable copy of partition 3: a and b are away, and what c had is damaged or gone"
+            "no readable copy of partition 3: a and b are away, and what c had is corrupt or gone"
         );
     }
 

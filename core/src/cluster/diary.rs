@@ -312,7 +312,7 @@ impl fmt::Display for Happening {
                 write!(f, "{study} got priority {priority}")
             }
             Happening::StudyNotTold { study, why } => {
-                write!(f, "run.webhook of {study} was not told of it: {why}")
+                write!(f, "run.webhook of {study} failed: {why}")
             }
             Happening::StudyLabelled { study } => write!(f, "{study} got another label"),
             Happening::StudyEnqueued { study } => write!(f, "{study} got a configuration to try"),

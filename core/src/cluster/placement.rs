@@ -288,7 +288,7 @@ mod tests {
         assert!(placement.iter().all(present), "{placement:?}");
         assert!(
             !repair(&mut placement, &[10; 6], &survivors, 2, |_, _| false),
-            "copies are under way"
+            "copies are running"
         );
         assert!(placement.iter().flatten().any(|node| node.0 == 2));
         assert!(repair(&mut placement, &[10; 6], &survivors, 2, |_, _| true));

@@ -132,7 +132,7 @@ impl<'a> Reader<'a> {
 
     fn text(&mut self, quote: char) -> Result<Term, NoConstraint> {
         let Some((text, rest)) = self.rest[1..].split_once(quote) else {
-            return self.refuse("a text that ends with the quote that it begins with");
+            return self.refuse("a string with a closing quote");
         };
         let text = Term::Constant(text.into());
         self.rest = rest.trim_start();

@@ -64,7 +64,7 @@ impl Engine {
             steps: hop::open_steps(order, id, &trial.visited, partitions),
             place,
             copies: copies.cloned().unwrap_or_default(),
-            since: self.under_way.since(id).expect("only trials under way get in line"),
+            since: self.under_way.since(id).expect("only trials running get in line"),
             chosen: self.policy.has_chosen(id, trial.last_epoch()),
             cost,
             remaining: cost * self.units_left(trial),

@@ -74,7 +74,7 @@ impl Engine {
         if let (None, Some((donor, epoch))) = (target, trial.from) {
             let state = trial.checkpoints.first().map_or(Digest([0; 32]), |it| it.state);
             let detail =
-                format!("the state of {donor} after {epoch}, from which it goes on, is lost");
+                format!("the state of {donor} after {epoch}, from which it continues, is lost");
             let end = End::Failed(Failure::StateUnusable { state, detail });
             return self.record(Record::TrialEnded { trial: id, end });
         }

@@ -181,7 +181,7 @@ fn a_spent_wall_clock_ends_the_study_when_its_units_are_done() {
     creation.spec.budget.wall_clock_seconds = Some(10);
     let (mut leader, tries) = Leader::with_nodes(creation, [offer(1, [0])]);
     let stop = [Command::StopUnit(tries[0])];
-    assert_eq!(leader.wait(10_000).tell(Event::Ticked), stop, "a unit is under way");
+    assert_eq!(leader.wait(10_000).tell(Event::Ticked), stop, "a unit is running");
     let commands = leader.finish(tries[0], 0.5);
     let records = [
         commit(tries[0], 0, output(state(0, 1, 1), 0.5)),

@@ -19,7 +19,7 @@ fn paused_for(what: &str) -> Record {
 #[test]
 fn a_full_disk_on_the_only_node_pauses_the_study() {
     let (mut leader, tries) = Leader::with_nodes(creation(2, 1, 1), [offer(2, [0])]);
-    assert_eq!(leader.tell(Event::UnitFailed(tries[0], full())), [], "a unit is under way");
+    assert_eq!(leader.tell(Event::UnitFailed(tries[0], full())), [], "a unit is running");
     let commands = leader.finish(tries[1], 0.5);
     let committed = commit(tries[1], 0, output(state(1, 1, 1), 0.5));
     assert_eq!(commands, [append(4, 0, [committed, paused_for_storage()])]);

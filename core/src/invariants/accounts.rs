@@ -59,7 +59,7 @@ impl Accounts {
         change: impl FnOnce(&mut Account) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let account = self.trials.get_mut(&trial);
-        let unknown = || Violation { number, detail: format!("{trial} is not under way") };
+        let unknown = || Violation { number, detail: format!("{trial} is not running") };
         let account = account.ok_or_else(unknown)?;
         let before = account.state();
         let outcome = change(account);

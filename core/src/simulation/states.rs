@@ -39,7 +39,7 @@ pub(super) fn check_states(journal: &[Entry], untrained: Option<Digest>) -> Resu
         match &entry.record {
             Record::TrialProposed { trial, from: Some(from), .. } => {
                 let state = validated.get(from).copied();
-                let state = state.ok_or_else(|| format!("{trial} goes on from nothing"))?;
+                let state = state.ok_or_else(|| format!("{trial} continues from nothing"))?;
                 states.insert((*trial, from.1, u32::MAX), state);
             }
             Record::TrialRolledBack { trial, epoch, visited } => {

@@ -92,7 +92,7 @@ pub enum DomainError {
     #[error("has step {0}, expected one above 0 that is not longer than the range")]
     Step(Value),
     /// Whole numbers with a step between them that is none.
-    #[error("has step {0} between whole numbers, expected a whole number")]
+    #[error("has step {0} between integers, expected an integer")]
     BrokenStep(Value),
     /// A bound that is not finite.
     #[error("has a bound that is not finite")]

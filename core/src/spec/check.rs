@@ -79,7 +79,7 @@ pub enum SpecError {
     },
     /// Its members would wait for each other.
     #[error(
-        "a population cannot begin with a grid or a sampler that learns, expected random or sobol"
+        "a population cannot start from a grid or a model-based sampler, expected random or sobol"
     )]
     Population,
     /// A result from before the study does not say as much as one of the study.

@@ -73,7 +73,7 @@ pub(crate) async fn resolve(host: &str) -> Result<BTreeSet<SocketAddr>, String> 
             if addresses.is_empty() { Err("it has no address".to_owned()) } else { Ok(addresses) }
         }
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", LOOKUP.as_secs())),
+        Err(_) => Err(format!("no response within {} s", LOOKUP.as_secs())),
     }
 }
 

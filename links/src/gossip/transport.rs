@@ -190,8 +190,8 @@ impl Sealed {
         let Some(due) = self.refusals.note(Instant::now(), from) else { return };
         let times = due.times;
         match due.about {
-            Some(from) => warn!(times, "refused datagrams from {from}: {refusal}"),
-            None => warn!(times, "refused datagrams from many other addresses: {refusal}"),
+            Some(from) => warn!(times, "rejected datagrams from {from}: {refusal}"),
+            None => warn!(times, "rejected datagrams from many other addresses: {refusal}"),
         }
     }
 }

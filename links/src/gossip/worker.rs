@@ -190,7 +190,7 @@ impl Worker {
                 // A name takes a moment to resolve; the others need not wait for the next round.
                 () = found.notified() => self.contact_seeds().await,
                 result = &mut ended => {
-                    error!(?result, "gossip has ended by itself: this node sees nobody any more");
+                    error!(?result, "gossip has ended by itself: this node no longer sees other nodes");
                     break;
                 }
             }
@@ -244,7 +244,7 @@ impl Worker {
         if gap > STANDSTILL {
             warn!(
                 gap_ms = gap.as_millis(),
-                "this process stood still: nobody is suspected for now"
+                "this process stood still: no node is suspected for now"
             );
             self.shared.standstills.fetch_add(1, Ordering::Relaxed);
             self.view.distrust(now);
@@ -284,7 +284,7 @@ impl Worker {
             self.alone_from = now + ALONE_FIRST;
         } else if now >= self.alone_from && !unknown.is_empty() {
             self.alone_from = now + ALONE_AGAIN;
-            warn!(seeds = ?self.seed_names, "no seed answers: are nodes running there, and do they \
+            warn!(seeds = ?self.seed_names, "no seed responds: are nodes running there, and do they \
                 hold the same cluster secret?");
         }
     }

@@ -36,7 +36,7 @@ pub enum LinkError {
         words: String,
     },
     /// The peer did not answer in time; what was asked may have been done nevertheless.
-    #[error("{address} did not answer within {after:?}")]
+    #[error("{address} did not respond within {after:?}")]
     TimedOut {
         /// The peer's address.
         address: String,
@@ -44,7 +44,7 @@ pub enum LinkError {
         after: Duration,
     },
     /// The peer answered that it will not.
-    #[error("{address} refuses with {status}: {words}")]
+    #[error("{address} rejects the request with {status}: {words}")]
     Refused {
         /// The peer's address.
         address: String,

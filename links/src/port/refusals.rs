@@ -68,9 +68,9 @@ impl Refusals {
         let Some(Due { about, times }) = note(&self.of_peers, address) else { return };
         match about {
             Some(address) => {
-                tracing::warn!(times, "refused a connection from {address}: {refusal}");
+                tracing::warn!(times, "rejected a connection from {address}: {refusal}");
             }
-            None => tracing::warn!(times, "refused connections from many others: {refusal}"),
+            None => tracing::warn!(times, "rejected connections from many others: {refusal}"),
         }
     }
 

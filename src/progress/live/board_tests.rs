@@ -88,7 +88,7 @@ fn failures_are_news_once() {
     let (_, mut board) = after(vec![proposed(0), proposed(1), failed, ended]);
     let expected = [
         "trial 1 epoch 1 partition 0: diverged: the loss is NaN",
-        "trial 1 failed; the study goes on",
+        "trial 1 failed; the study continues",
     ];
     assert_eq!(board.take_news(), expected);
     assert_eq!(board.take_news(), [""; 0]);

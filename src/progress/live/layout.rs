@@ -83,7 +83,7 @@ fn trials(board: &Board) -> String {
         .collect();
     let early = if early.is_empty() { String::new() } else { format!(" ({})", early.join(", ")) };
     let Count { ended, expected, under_way, .. } = count;
-    format!("{ended} of {expected} trials ended{early}, {under_way} under way")
+    format!("{ended} of {expected} trials ended{early}, {under_way} running")
 }
 
 /// One line for each slot, or for as many as fit and one for the others.

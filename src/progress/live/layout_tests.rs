@@ -57,7 +57,7 @@ fn on_120_columns_everything_has_its_name() {
     let expected = "
  37%  ██████████████░░░░░░░░░░░░░░░░░░░░░░░░░░  left 12s
 best  accuracy 0.9861 (trial 3, epoch 2)
-5 of 16 trials ended (1 failed, 2 stopped), 8 under way
+5 of 16 trials ended (1 failed, 2 stopped), 8 running
 slot 0  trial 12  epoch 3/5  partition 4  loss 0.2848     12.3k rows/s   1s
 slot 1  trial 1   epoch 3/5  validation   loss 3.000e-7   87 rows/s      3m20s
 slot 2  idle

@@ -31,7 +31,7 @@ fn of_the_study() {
         (
             NAME_LINE,
             "name = 'a'\nseed = -1",
-            "s.toml:3: study.seed = -1: expected a whole number from 0 to 18446744073709551615",
+            "s.toml:3: study.seed = -1: expected an integer from 0 to 18446744073709551615",
         ),
         (
             NAME_LINE,
@@ -48,7 +48,7 @@ fn of_the_data() {
     let one_character = "expected one ASCII character, no quote and no line break";
     let column_number = "expected a column number, from 0 or from the end by -1";
     let share = "expected a number above 0 and below 1, or a file";
-    let order = "the steps of a series have an order, expected `time`, the column that tells it";
+    let order = "the steps of a series have an order, expected `time`, the column that gives it";
     let cases = [
         (
             "format = 'cvs'",
@@ -70,8 +70,8 @@ fn of_the_data() {
         ("dates = 'dd/mm'", "data.dates = \"dd/mm\": expected a form such as \"%d.%m.%Y\""),
         ("size = [28]", "data.size = [28]: expected height and width, such as [64, 64]"),
         ("window = 3", &format!("data.window: {order}")),
-        ("partitions = 0", "data.partitions = 0: expected a whole number from 1 to 65536"),
-        ("partitions = 4.0", "data.partitions = 4.0: expected a whole number from 1 to 65536"),
+        ("partitions = 0", "data.partitions = 0: expected an integer from 1 to 65536"),
+        ("partitions = 4.0", "data.partitions = 4.0: expected an integer from 1 to 65536"),
         ("delimiter = ';;'", &format!("data.delimiter = \";;\": {one_character}")),
         ("delimiter = '\"'", &format!("data.delimiter = \"\\\"\": {one_character}")),
         (
@@ -114,18 +114,15 @@ fn of_the_model() {
             "model.family = \"mpl\": expected one of linear, mlp; did you mean \"mlp\"?",
         ),
         ("hiden = [64]", "model.hiden = [64]: unknown key; did you mean `hidden`?"),
-        (
-            "hidden = 64",
-            "model.hidden = 64: expected a list of at most 8 whole numbers from 1 to 4096",
-        ),
+        ("hidden = 64", "model.hidden = 64: expected a list of at most 8 integers from 1 to 4096"),
         (
             "hidden = [0]",
-            "model.hidden = [0]: expected a list of at most 8 whole numbers from 1 to 4096",
+            "model.hidden = [0]: expected a list of at most 8 integers from 1 to 4096",
         ),
-        ("width = 1.5", "model.width = 1.5: expected a whole number from 1 to 4096"),
+        ("width = 1.5", "model.width = 1.5: expected an integer from 1 to 4096"),
         (
             "width = 99999999999999999999",
-            "model.width = 99999999999999999999: expected a whole number from 1 to 4096",
+            "model.width = 99999999999999999999: expected an integer from 1 to 4096",
         ),
         ("learning_rate = 0", "model.learning_rate = 0: expected a number above 0 to 10"),
         ("learning_rate = inf", "model.learning_rate = inf: expected a number above 0 to 10"),
@@ -167,25 +164,25 @@ fn of_the_search() {
         ),
         (
             "policy = { name = 'asha', eta = 1 }",
-            "search.policy.eta = 1: expected a whole number from 2 to 16",
+            "search.policy.eta = 1: expected an integer from 2 to 16",
         ),
         (
             "policy = { name = 'asha', eta = 17 }",
-            "search.policy.eta = 17: expected a whole number from 2 to 16",
+            "search.policy.eta = 17: expected an integer from 2 to 16",
         ),
         (
             "policy = { name = 'asha', min_epochs = 6 }",
-            "search.policy.min_epochs = 6: expected a whole number from 1 to 5",
+            "search.policy.min_epochs = 6: expected an integer from 1 to 5",
         ),
         (
             "policy = { name = 'median', min_trials = 0 }",
-            "search.policy.min_trials = 0: expected a whole number from 1 to 1000000",
+            "search.policy.min_trials = 0: expected an integer from 1 to 1000000",
         ),
         (
             "policy = { name = 'median', eta = 3 }",
             "search.policy.eta = 3: unknown key, expected one of name, grace_epochs, min_trials",
         ),
-        ("concurrency = 0", "search.concurrency = 0: expected a whole number from 1 to 65536"),
+        ("concurrency = 0", "search.concurrency = 0: expected an integer from 1 to 65536"),
         ("trials = 3", "search.trials = 3: unknown key; did you mean `budget.trials`?"),
     ];
     for (line, expected) in cases {
@@ -197,11 +194,11 @@ fn of_the_search() {
 #[test]
 fn of_a_domain() {
     let rate = "a number above 0 to 10";
-    let whole = "a whole number from 1 to 4096";
+    let whole = "an integer from 1 to 4096";
     let cases = [
         (
             "width = { low = 1, hihg = 9 }",
-            "width.high: missing, expected a whole number from 1 to 4096\n\
+            "width.high: missing, expected an integer from 1 to 4096\n\
           s.toml:9: search.space.width.hihg = 9: unknown key; did you mean `high`?",
         ),
         ("widht = [1]", "widht = [1]: unknown key; did you mean `width`?"),
@@ -226,7 +223,7 @@ fn of_a_domain() {
         ),
         (
             "learning_rate = { low = 1, high = 2, points = 0 }",
-            "learning_rate.points = 0: expected a whole number from 1 to 65536",
+            "learning_rate.points = 0: expected an integer from 1 to 65536",
         ),
         ("learning_rate = []", "learning_rate: has no values, expected at least one"),
         ("learning_rate = [1, 1.0]", "learning_rate: lists 1 twice, expected different values"),
@@ -244,8 +241,8 @@ fn of_a_domain() {
         ),
         (
             "hidden = [64, 32]",
-            "hidden = 64: expected a list of at most 8 whole numbers from 1 to 4096\n\
-          s.toml:9: search.space.hidden = 32: expected a list of at most 8 whole numbers from 1 to 4096",
+            "hidden = 64: expected a list of at most 8 integers from 1 to 4096\n\
+          s.toml:9: search.space.hidden = 32: expected a list of at most 8 integers from 1 to 4096",
         ),
     ];
     for (line, expected) in cases {
@@ -316,7 +313,7 @@ fn of_objective_budget_and_run() {
             "[objective]\ndirection = 'max'",
             "objective.direction = \"max\": expected one of maximize, minimize; did you mean \"maximize\"?",
         ),
-        ("[run]\nslots = 0", "run.slots = 0: expected a whole number from 1 to 1024"),
+        ("[run]\nslots = 0", "run.slots = 0: expected an integer from 1 to 1024"),
         (
             "[run]\ndevice = 'gpu'",
             "run.device = \"gpu\": expected one of auto, cpu, wgpu, cuda; did you mean \"wgpu\"?",
@@ -331,7 +328,7 @@ fn of_objective_budget_and_run() {
         let new = format!("{section}\n[budget]");
         assert_messages(&[("[budget]", &new, &format!("s.toml:10: {expected}"))]);
     }
-    let whole = "expected a whole number from 1 to";
+    let whole = "expected an integer from 1 to";
     let duration = "expected a duration such as \"90s\", \"10m\" or \"1h30m\"";
     assert_messages(&[
         ("trials = 4", "trials = 0", &format!("s.toml:10: budget.trials = 0: {whole} 4294967295")),
@@ -404,7 +401,7 @@ fn of_json() {
 }"#;
     assert_eq!(
         messages(text, "s.json", &[]),
-        "s.json:2: study.seed = 1000.0: expected a whole number from 0 to 18446744073709551615\n\
+        "s.json:2: study.seed = 1000.0: expected an integer from 0 to 18446744073709551615\n\
          s.json:3: data.target = null: expected the name or the number of a column\n\
          s.json:3: data.tsk = \"regression\": unknown key; did you mean `task`?\n\
          s.json:5: search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2; \
@@ -413,7 +410,7 @@ fn of_json() {
          s.json:8: search.space.optimizer = \"adm\": expected one of adam, sgd; \
          did you mean \"adam\"?\n\
          s.json:11: objective.metric = \"f9\": expected one of accuracy, auc, average_precision, balanced_accuracy, f1, log_loss, loss, mae, mape, mse, precision, r2, recall, rmse, top5_accuracy; did you mean \"f1\"?\n\
-         s.json:12: budget.epochs = \"5\": expected a whole number from 1 to 1000000"
+         s.json:12: budget.epochs = \"5\": expected an integer from 1 to 1000000"
     );
 }
 
@@ -439,7 +436,7 @@ fn of_overrides() {
              --set budget.epochs: {form}\n\
              --set search.sampler = \"randm\": expected one of auto, grid, random, sobol, tpe, gp, cma-es, nsga2; \
              did you mean \"random\"?\n\
-             --set search.space.width.low = 0: expected a whole number from 1 to 4096\n\
+             --set search.space.width.low = 0: expected an integer from 1 to 4096\n\
              --set serch = {{ policy = \"asha\" }}: unknown key; did you mean `search`?"
         )
     );

@@ -40,7 +40,7 @@ fn a_backup_of_a_busy_cluster_becomes_another_cluster_that_ends_the_same() {
         let restored = cluster.sandbox.wallaby(&restore).finish().expect(0);
         assert!(restored.out.contains("1 studies"), "{restored:?}");
         let restored = restored.complains("is not in the backup");
-        assert_eq!(restored.err.contains("begin again"), more.is_empty(), "{restored:?}");
+        assert_eq!(restored.err.contains("had not ended restart"), more.is_empty(), "{restored:?}");
         let again = cluster.sandbox.wallaby(&restore).finish().expect(FOLDER_UNUSABLE);
         again.complains("expected an empty or a new folder");
         cluster.start_all();

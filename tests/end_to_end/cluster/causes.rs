@@ -50,13 +50,13 @@ fn a_partition_of_which_every_copy_is_damaged_is_named_within_seconds() {
         let named = told.out.contains("no readable copy of partition 2");
         holds(named, || format!("{}{}", told.out, told.err)).map(|()| told.out)
     });
-    tell("status names the damaged partition", back.elapsed());
+    tell("status names the corrupt partition", back.elapsed());
     assert!(had.iter().all(|node| status.contains(node)), "{had:?} had it: {status}");
     let seen = cluster.study(plot.name).unwrap();
     assert_eq!(seen.causes[0].cause, "data_lost", "{seen:?}");
 
     let fetched = cluster.wallaby(&["fetch", plot.name, "fetched"]).finish().expect(0);
-    assert!(!fetched.err.contains("no node of the cluster answers"), "{}", fetched.err);
+    assert!(!fetched.err.contains("no node of the cluster responds"), "{}", fetched.err);
     assert!(fetched.err.contains(&format!("blob {blob}")), "{}", fetched.err);
 
     let before = cluster.study(plot.name).unwrap().units_done;

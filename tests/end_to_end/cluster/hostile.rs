@@ -46,7 +46,7 @@ fn still_busy(cluster: &mut Cluster, before: u64) {
     let seen = cluster.study(PLOT.name).unwrap();
     assert!(seen.units_done > before, "nothing was computed meanwhile: {seen:?}");
     let whole = matches!(seen.phase, StudyPhase::Running | StudyPhase::Ended);
-    assert!(whole && seen.cause.as_deref() != Some("somebody cancelled it"), "{seen:?}");
+    assert!(whole && seen.cause.as_deref() != Some("a user cancelled it"), "{seen:?}");
 }
 
 /// The nodes as they introduce themselves.
@@ -75,7 +75,7 @@ fn strangers_on_the_tcp_port_are_refused_and_delay_nobody() {
     still_busy(&mut cluster, before);
     for node in cluster.nodes() {
         let said = node.log_of_this_life();
-        assert!(said.contains("refused a connection from 127.0.0.1"), "{said}");
+        assert!(said.contains("rejected a connection from 127.0.0.1"), "{said}");
     }
     watched.iter().for_each(|node| node.grew_at_most(&cluster, 128 * MIB, 4));
     cluster.conclude_allowing(&[&BEFORE, &PLOT], &Allowed::default());
@@ -99,7 +99,7 @@ fn datagrams_of_strangers_and_repeated_ones_are_refused_on_every_udp_port() {
     still_busy(&mut cluster, before);
     for node in cluster.nodes() {
         let said = node.log_of_this_life();
-        assert!(said.contains("refused datagrams from 127.0.0.1"), "{said}");
+        assert!(said.contains("rejected datagrams from 127.0.0.1"), "{said}");
         // The ports of the codec take none but each other's datagrams, and speak of no others.
         assert!(!said.contains("chitchat"), "{said}");
     }
@@ -155,8 +155,8 @@ fn authenticated_sessions_of_garbage_are_ended_and_seldom_spoken_of() {
         let count = |words: &str| said.lines().filter(|line| line.contains(words)).count();
         // Twice if it took longer than a minute.
         let few = 1..=2;
-        assert!(few.contains(&count("ended a connection for letters from 127.0.0.1")), "{said}");
-        assert!(few.contains(&count("a letter that cannot be read")), "{said}");
+        assert!(few.contains(&count("ended a connection for messages from 127.0.0.1")), "{said}");
+        assert!(few.contains(&count("a message that cannot be read")), "{said}");
     }
     watched.iter().for_each(|node| node.grew_at_most(&cluster, 256 * MIB, 8));
     drop(insider);

@@ -89,7 +89,7 @@ fn add_traffic(page: &mut Page) {
     add("wallaby_copy_bytes_total", "Bytes of these blobs.", copy_bytes);
     let classes = ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(&HTTP_ANSWERS[1..]);
     let answers = classes.map(|(class, counter)| (class, counter.get() as f64));
-    let (name, help) = ("wallaby_http_answers_total", "Answers to HTTP requests.");
+    let (name, help) = ("wallaby_http_answers_total", "HTTP responses.");
     page.family(Kind::Counter, name, help, "status", answers);
 }
 
@@ -102,7 +102,7 @@ fn add_cluster(page: &mut Page, context: &ApiContext) {
     let leads = f64::from(u8::from(context.leads()));
     page.add(Kind::Gauge, "wallaby_leader", "Whether this node leads.", leads);
     let (name, won) = ("wallaby_elections_won_total", count::ELECTIONS_WON.get() as f64);
-    page.add(Kind::Counter, name, "How often this node began to lead.", won);
+    page.add(Kind::Counter, name, "How often this node became the leader.", won);
 }
 
 /// Only nodes that vote keep a journal.
@@ -140,7 +140,8 @@ async fn add_studies(page: &mut Page, context: &ApiContext) {
     // Only the leader knows what runs.
     if let Ok(running) = context.ask(Question::Running).await {
         let waiting = open.saturating_sub(running.len()) as f64;
-        let (name, help) = ("wallaby_queue_trials", "Trials that have begun and wait for a slot.");
+        let (name, help) =
+            ("wallaby_queue_trials", "Trials that have started and wait for a slot.");
         page.add(Kind::Gauge, name, help, waiting);
     }
 }

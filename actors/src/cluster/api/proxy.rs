@@ -59,7 +59,7 @@ pub(super) async fn by_leader_or_voter(
 async fn to_leader(context: &ApiContext, request: Request) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
     if was_passed_on(&parts.headers) {
-        return Err(Refusal::no_leader("the leader has just changed; ask again"));
+        return Err(Refusal::no_leader("the leader has just changed; try again"));
     }
     let body = axum::body::to_bytes(body, super::CREATION_BYTES_MAX).await;
     let body =
@@ -95,7 +95,7 @@ fn pass_back(
             Ok(response)
         }
         Err(LinkError::Refused { status, words, .. }) => Err(Refusal::new(status, words)),
-        Err(error) => Err(Refusal::no_leader(format!("the leader does not answer: {error}"))),
+        Err(error) => Err(Refusal::no_leader(format!("the leader does not respond: {error}"))),
     }
 }
 
@@ -138,7 +138,7 @@ pub(super) async fn anywhere(
         }
     }
     if !silent.is_empty() {
-        let error = format!("{} may have it, and cannot be asked", silent.join(", "));
+        let error = format!("{} may have it, and is unreachable", silent.join(", "));
         return Refusal::no_leader(error).into_response();
     }
     Refusal::new(StatusCode::NOT_FOUND, "no node that is there has this blob").into_response()

@@ -162,7 +162,7 @@ fn info(id: StudyId, listed: &Listed, volatile: &Volatile) -> StudyInfo {
 
 fn pause_words(cause: &Pause) -> String {
     match cause {
-        Pause::Requested => "somebody paused it".to_owned(),
+        Pause::Requested => "a user paused it".to_owned(),
         Pause::StorageFull(words)
         | Pause::DataLost(words)
         | Pause::StorageBroken(words)
@@ -176,7 +176,7 @@ fn end_words(cause: Conclusion) -> &'static str {
         Conclusion::WallClockSpent => "the wall-clock budget is spent",
         Conclusion::ComputeSpent => "the budget of computing time is spent",
         Conclusion::TargetReached => "a trial has reached the target",
-        Conclusion::Cancelled => "somebody cancelled it",
+        Conclusion::Cancelled => "a user cancelled it",
         Conclusion::Misread => "the output of its program is ambiguous",
     }
 }
@@ -272,7 +272,7 @@ pub(super) async fn command(
         }
     };
     let study = study_named(&context, &name)?;
-    let expected = format!("study {name:?} has ended, expected one that is under way");
+    let expected = format!("study {name:?} has ended, expected one that is running");
     tell(&context, study, event, asker, expected).await
 }
 
@@ -349,7 +349,7 @@ fn require_format_3(context: &ApiContext, feature: &str) -> Result<(), Refusal> 
 }
 
 fn cancelled(name: &str) -> String {
-    format!("study {name:?} was cancelled, expected one that may go on")
+    format!("study {name:?} was cancelled, expected one that can be resumed")
 }
 
 pub(super) async fn remove(
@@ -361,7 +361,7 @@ pub(super) async fn remove(
     if context.change(|answer| asker.asks(Question::Remove { study, answer })).await? {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let error = format!("study {name:?} is under way: cancel it first");
+    let error = format!("study {name:?} is running: cancel it first");
     Err(Refusal::new(StatusCode::CONFLICT, error))
 }
 
@@ -413,7 +413,7 @@ pub(super) async fn plan(
     let holders: Vec<Vec<Holder>> =
         planned.placement.iter().map(|nodes| nodes.iter().filter_map(holder).collect()).collect();
     if holders.iter().any(Vec::is_empty) {
-        let error = "no node has room for all the data: free some space, or add a node";
+        let error = "no node has disk space for all the data: free some space, or add a node";
         return Err(Refusal::new(StatusCode::INSUFFICIENT_STORAGE, error));
     }
     let missing = planned.held.iter().map(Vec::is_empty).collect();

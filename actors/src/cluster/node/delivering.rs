@@ -30,7 +30,7 @@ pub(super) async fn read_letters(
             Err(why) => {
                 if let Some(due) = unreadable.note(Instant::now(), from) {
                     let from = due.about.as_deref().unwrap_or("many");
-                    tracing::warn!(from, why, times = due.times, "a letter that cannot be read");
+                    tracing::warn!(from, why, times = due.times, "a message that cannot be read");
                 }
             }
         }

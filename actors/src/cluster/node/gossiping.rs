@@ -164,7 +164,7 @@ async fn follow(
             tracing::warn!(
                 node,
                 address,
-                "refused a node: it speaks {protocol}, expected {}",
+                "rejected a node: it speaks {protocol}, expected {}",
                 Protocols::own()
             );
             continue;

@@ -189,7 +189,7 @@ impl Keeper {
             }
         }
         let begun = self.folder.begin_again(boot(), None).map_err(ClusterNodeError::from);
-        let why = format!("cluster {cluster} goes on as another one, which this node joins");
+        let why = format!("cluster {cluster} continues as another one, which this node joins");
         let _ = self.fail.send(begun.err().unwrap_or(ClusterNodeError::BeginsAgain(why))).await;
     }
 

@@ -170,7 +170,7 @@ impl Mail for Letters {
     fn send(&self, to: &Life, letter: &Letter) -> bool {
         let sent = self.0.send(&to.to_string(), encode(letter, self.1.message_format(to)));
         if let Err(error) = &sent {
-            tracing::debug!(%to, %error, "a letter was not sent");
+            tracing::debug!(%to, %error, "a message was not sent");
         }
         sent.is_ok()
     }

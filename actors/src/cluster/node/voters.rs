@@ -126,8 +126,8 @@ impl Voters {
             let (term, record) = (now.term, encode(&record, self.args.directory.record_format()));
             return Some(tokio::spawn(async move {
                 match journal.append_in(term, vec![record]).await {
-                    Ok(_) => tracing::info!(voters = wanted, "the cluster is founded"),
-                    Err(error) => tracing::warn!(%error, "the cluster cannot be founded yet"),
+                    Ok(_) => tracing::info!(voters = wanted, "the cluster is bootstrapped"),
+                    Err(error) => tracing::warn!(%error, "the cluster cannot bootstrap yet"),
                 }
             }));
         }

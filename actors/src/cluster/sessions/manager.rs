@@ -278,7 +278,7 @@ impl Manager {
     fn complain(&mut self, peer: IpAddr, why: &str) {
         let Some(due) = self.complaints.note(Instant::now(), peer) else { return };
         let from = due.about.map_or_else(|| "many".to_owned(), |peer| peer.to_string());
-        tracing::warn!(times = due.times, "ended a connection for letters from {from}: {why}");
+        tracing::warn!(times = due.times, "ended a connection for messages from {from}: {why}");
     }
 
     fn opened(&mut self, session: NodeServerSessionInformation) {

@@ -390,7 +390,7 @@ fn a_draining_node_may_go_when_others_have_what_it_had() {
         world.step();
     }
     world.tell(ClusterEvent::NodeDraining(NodeId(2)));
-    assert!(!world.coordinator.is_drained(NodeId(2)), "a unit is under way");
+    assert!(!world.coordinator.is_drained(NodeId(2)), "a unit is running");
     for _ in 0..40 {
         world.step();
         world.tell(ClusterEvent::Ticked);

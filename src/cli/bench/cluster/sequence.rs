@@ -89,7 +89,7 @@ async fn run(
         rows.extend(memory::measure(&local).await?);
     }
     {
-        tell("three new nodes, 10,000 trials under way");
+        tell("three new nodes, 10,000 trials running");
         let local = Local::start("").await?;
         local.submit(&MANY, registry).await?;
         rows.push(slots::rate(&local, MANY.name, "units committed, 10,000 trials").await?);

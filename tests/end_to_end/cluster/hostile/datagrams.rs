@@ -48,7 +48,7 @@ pub(super) fn forged_and_repeated(cluster: &Cluster) {
         socket.send_to(&other, node.address).unwrap();
         await_some("the forged datagram is refused", DEADLINE, || {
             let said = node.log_of_this_life();
-            holds(said.contains(&format!("refused datagrams from {from}: ")), || said)
+            holds(said.contains(&format!("rejected datagrams from {from}: ")), || said)
         });
     }
     recorded(cluster, &secret);

@@ -74,7 +74,7 @@ fn data_that_a_node_cannot_read_is_brought_there_again_at_once() {
     let manifest = &world.catalog.study(study).unwrap().study.creation.manifest;
     let (node, blob) = (attempt.slot.node, manifest.partitions[partition.0 as usize].digest);
     let before = world.copies;
-    let failure = Failure::DataUnusable("it is damaged".to_owned());
+    let failure = Failure::DataUnusable("it is corrupt".to_owned());
     let event = Event::UnitFailed(attempt, failure);
     world.nodes.get_mut(&node).unwrap().orders.clear();
     world.tell(ClusterEvent::Study { study, event });
