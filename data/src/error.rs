@@ -2,8 +2,8 @@
 //! Lines are counted from 1 as in an editor, columns from 0 as in [`crate::ColumnRef`].
 
 use crate::examples::Examples;
-use crate::format::Format;
 use crate::mistake::Mistakes;
+use crate::source::format::Format;
 use std::io;
 use thiserror::Error;
 

@@ -2,7 +2,7 @@
 //! would help.
 
 use crate::cell::shortened;
-use crate::seen::{EXAMPLES, Example};
+use crate::inference::seen::{EXAMPLES, Example};
 use std::fmt;
 
 /// Cells of one column that cannot be used.

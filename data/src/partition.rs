@@ -1,6 +1,15 @@
 //! A partition: a fixed part of the rows, as dense tensors in memory. Never knows what they mean.
 //! Its bytes, under whose digest it is stored, are described in `partition_file`.
 
+pub(crate) mod cut;
+pub(crate) mod partition_file;
+pub(crate) mod partition_reading;
+pub(crate) mod partition_rows;
+pub(crate) mod series;
+pub(crate) mod shuffle;
+pub(crate) mod split;
+pub(crate) mod stored_partition;
+
 /// How much a model is given for each step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Width {

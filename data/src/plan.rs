@@ -2,21 +2,21 @@
 //! third one writes the partitions.
 
 use crate::cell::{Parser, as_iso_day, shortened};
-use crate::cut::{Cut, Parts};
 use crate::error::DataError;
-use crate::fit::{Fitted, fit};
-use crate::kind::{Decided, decide, key};
-use crate::labels::{Labels, NO_LABEL};
-use crate::look::{Look, look};
+use crate::inference::kind::{Decided, decide, key};
+use crate::inference::labels::{Labels, NO_LABEL};
+use crate::inference::look::{Look, look};
+use crate::inference::pass::Tell;
+use crate::inference::remarks::{alike, blank_images, copies, of_reading, unlearnt, unused_parts};
+use crate::inference::task::TaskSeen;
+use crate::inference::time_steps::TimeSteps;
 use crate::mistake::grouped;
-use crate::pass::Tell;
+use crate::partition::cut::{Cut, Parts};
+use crate::partition::split::Split;
 use crate::problem::{Problem, Task};
-use crate::remarks::{alike, blank_images, copies, of_reading, unlearnt, unused_parts};
 use crate::rows::Form;
 use crate::spec::{DataSpec, HeldBack, TaskKind};
-use crate::split::Split;
-use crate::task::TaskSeen;
-use crate::time_steps::TimeSteps;
+use crate::transform::fit::{Fitted, fit};
 use crate::transform::{Becomes, Column, Transform};
 use crate::unlabelled::text_of;
 use std::path::Path;
@@ -223,7 +223,7 @@ impl DataPlan {
 
     /// All columns in the order of the file.
     pub fn columns(&self) -> Vec<ColumnSummary> {
-        let summary = |(at, seen): (usize, &crate::seen::Seen)| {
+        let summary = |(at, seen): (usize, &crate::inference::seen::Seen)| {
             let columns = &self.transform.columns;
             let column =
                 columns.binary_search_by_key(&at, |it| it.place).ok().map(|it| &columns[it]);
@@ -279,7 +279,7 @@ fn shown(number: f64) -> String {
 }
 
 /// What the cells of a column look like.
-fn holds(seen: &crate::seen::Seen, parser: &Parser) -> String {
+fn holds(seen: &crate::inference::seen::Seen, parser: &Parser) -> String {
     use crate::rows::Form;
     let range = || match seen.is_whole {
         true => format!("integers from {} to {}", shown(seen.low), shown(seen.high)),
@@ -304,7 +304,7 @@ fn holds(seen: &crate::seen::Seen, parser: &Parser) -> String {
 }
 
 /// The range of a date column, and the format that was read.
-fn dates(seen: &crate::seen::Seen, parser: &Parser) -> String {
+fn dates(seen: &crate::inference::seen::Seen, parser: &Parser) -> String {
     let unit = parser.spelling.time_unit;
     let [low, high] =
         [seen.low, seen.high].map(|it| unit.and_then(|unit| unit.time(it)).unwrap_or(f64::NAN));

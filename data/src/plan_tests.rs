@@ -212,7 +212,7 @@ fn the_end_of_each_series_is_held_back() {
     // Three of each shop's 20 days have no three days before the one before.
     let plan = plan.unwrap();
     assert_eq!(plan.rows(), [3 * 14, 3 * 3, 0]);
-    let late = (0..60).filter(|row| plan.split.parts[*row] == crate::split::VALIDATION);
+    let late = (0..60).filter(|row| plan.split.parts[*row] == crate::partition::split::VALIDATION);
     assert!(late.eq(51..60));
 }
 

@@ -2,7 +2,7 @@
 
 use crate::partition::Width;
 use crate::rows::ImageSize;
-use crate::target_scaling::TargetScaling;
+use crate::transform::target_scaling::TargetScaling;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

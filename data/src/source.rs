@@ -1,18 +1,35 @@
 //! Where data lies, as people say it. Knows which reader takes what, never how one reads.
 
-use crate::album::{Album, common_folder};
+pub(crate) mod archive;
+pub(crate) mod data_file;
+pub(crate) mod encoding;
+pub(crate) mod files;
+pub(crate) mod format;
+pub(crate) mod input;
+pub(crate) mod joined;
+pub(crate) mod locate;
+pub(crate) mod path_columns;
+#[cfg(feature = "s3")]
+pub(crate) mod s3;
+pub(crate) mod standard_input;
+pub(crate) mod unzip;
+pub(crate) mod web_file;
+
 use crate::cell::folded;
 use crate::column_ref::ColumnRef;
-use crate::data_file::DataFile;
-use crate::dialect::Dialect;
 use crate::error::DataError;
 use crate::examples::Examples;
-use crate::files::{Files, Reading};
-use crate::format::Format;
 use crate::mistake::counted;
-use crate::unzip::unzip;
-use crate::web_file::{self, is_address};
-use crate::{encoding, idx, json_rows, locate, numpy, standard_input, workbook};
+use crate::readers::arrays::{idx, numpy};
+use crate::readers::delimited::dialect::Dialect;
+use crate::readers::delimited::workbook;
+use crate::readers::images::album::{Album, common_folder};
+use crate::readers::json::json_rows;
+use crate::source::data_file::DataFile;
+use crate::source::files::{Files, Reading};
+use crate::source::format::Format;
+use crate::source::unzip::unzip;
+use crate::source::web_file::is_address;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};

@@ -2,10 +2,10 @@
 
 use crate::cell::Notation;
 use crate::column_ref::ColumnRef;
-use crate::files::Files;
-use crate::format::Format;
 use crate::problem::Problem;
 use crate::source::Source;
+use crate::source::files::Files;
+use crate::source::format::Format;
 use crate::transform::Transform;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

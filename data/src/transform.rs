@@ -2,11 +2,17 @@
 //! the model: whoever asks the model about a row of a file needs it. It is plain JSON, so that other
 //! languages can do the same (see `docs/data.md`).
 
+pub(crate) mod encoder;
+pub(crate) mod fit;
+pub mod scaling;
+pub mod target_scaling;
+pub(crate) mod vocabulary;
+
 use crate::cell::{Notation, Spelling, as_iso, as_iso_day};
-use crate::picture::{ImageSpec, Tone};
 use crate::problem::{Category, Image, Inputs};
+use crate::readers::images::picture::{ImageSpec, Tone};
 use crate::rows::{Form, ImageSize};
-use crate::scaling::Scale;
+use crate::transform::scaling::Scale;
 use serde::{Deserialize, Serialize};
 
 /// The version that this build writes. It reads all earlier ones.

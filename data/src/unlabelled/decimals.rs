@@ -7,13 +7,13 @@
 use super::Stated;
 use crate::cell::Detail;
 use crate::cell::number::Mark;
-use crate::encoder::Found;
 use crate::error::DataError;
-use crate::files::Files;
-use crate::marks::Marks;
+use crate::inference::marks::Marks;
+use crate::inference::seen::{Example, Seen};
 use crate::mistake::{Mistake, Mistakes};
 use crate::rows::{Cells, Chunk};
-use crate::seen::{Example, Seen};
+use crate::source::files::Files;
+use crate::transform::encoder::Found;
 use crate::transform::{Becomes, Column, Transform};
 
 pub(super) struct Decimals<'a> {

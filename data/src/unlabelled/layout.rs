@@ -5,11 +5,11 @@ use super::text_of;
 use crate::cell::{Cell, Parser};
 use crate::column_ref::listed;
 use crate::error::DataError;
-use crate::files::Files;
-use crate::format::Format;
-use crate::heads::{Index, unnamed};
+use crate::inference::seen::Seen;
+use crate::readers::heads::{Index, unnamed};
 use crate::rows::Form;
-use crate::seen::Seen;
+use crate::source::files::Files;
+use crate::source::format::Format;
 use crate::source::{Hints, Source};
 use crate::transform::{Becomes, Column, Transform};
 use std::collections::{HashMap, HashSet};
@@ -191,7 +191,9 @@ fn find_files(
         cells.iter().cloned().eq(transform.columns.iter().map(|it| it.place.to_string()));
     let are_names = !cells.is_empty()
         && !cells.iter().any(|cell| {
-            is_data(cell) || crate::header::is_value(cell) || crate::picture::is_picture(cell)
+            is_data(cell)
+                || crate::readers::delimited::header::is_value(cell)
+                || crate::readers::images::picture::is_picture(cell)
         });
     if are_names || (counts_up || are_positions) && row.len() > 2 && (counts_up || row.len() > 3) {
         warnings.push(format!(

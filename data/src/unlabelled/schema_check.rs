@@ -1,11 +1,11 @@
 //! Compares the cells of a column to predict from with what the model was trained on.
 
 use crate::cell::{Cell, as_iso_day, folded, shortened};
-use crate::encoder::Found;
+use crate::inference::seen::{EXAMPLES, Example, Seen};
 use crate::mistake::{Mistake, counted};
 use crate::rows::Chunk;
-use crate::seen::{EXAMPLES, Example, Seen};
 use crate::transform::Becomes;
+use crate::transform::encoder::Found;
 use std::collections::HashSet;
 
 pub(super) struct SchemaCheck<'a> {

@@ -1,0 +1,97 @@
+//! Infers the decimal mark of ambiguous numbers such as `1.234` from how other numbers are spelled,
+//! never from their size.
+
+use crate::cell::number::Mark;
+use crate::cell::{Notation, Parser};
+use crate::error::DataError;
+use crate::inference::seen::Seen;
+use crate::source::files::Files;
+use std::collections::HashSet;
+
+/// The marks among some numbers: points first, then commas.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Marks {
+    certain: [bool; 2],
+    ambiguous: [bool; 2],
+}
+
+impl Marks {
+    #[inline]
+    pub(crate) fn add(&mut self, mark: Mark) {
+        match mark {
+            Mark::None => {}
+            Mark::Certain(mark) => self.certain[usize::from(mark == ',')] = true,
+            Mark::Ambiguous(mark) => self.ambiguous[usize::from(mark == ',')] = true,
+        }
+    }
+
+    /// Those of the numeric ones among `columns`.
+    pub(crate) fn of_file<'a>(columns: impl Iterator<Item = &'a Seen>) -> Self {
+        let mut all = Self::default();
+        for marks in columns.filter(|it| it.is_mostly_numbers()).map(|it| it.marks) {
+            all.certain = [0, 1].map(|at| all.certain[at] || marks.certain[at]);
+            all.ambiguous = [0, 1].map(|at| all.ambiguous[at] || marks.ambiguous[at]);
+        }
+        all
+    }
+
+    /// The mark that all unambiguous numbers agree on.
+    pub(crate) fn certain(self) -> Option<char> {
+        match self.certain {
+            [true, false] => Some('.'),
+            [false, true] => Some(','),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_mixed(self) -> bool {
+        self.certain == [true, true]
+    }
+
+    pub(crate) fn is_ambiguous(self) -> bool {
+        self.ambiguous.contains(&true)
+    }
+
+    /// Whether the dialect settles the mark: between commas, no other column makes `1.234` an integer.
+    pub(crate) fn are_plain_points(self, delimiter: Option<char>) -> bool {
+        delimiter == Some(',') && self.ambiguous == [true, false]
+    }
+
+    /// The convention of a delimiter. Semicolons come with either mark, but hardly with `1,234` for
+    /// thousands.
+    pub(crate) fn by_delimiter(self, delimiter: Option<char>) -> Option<char> {
+        match delimiter {
+            Some(',') => Some('.'),
+            Some(';') if self.ambiguous[1] => Some(','),
+            _ => None,
+        }
+    }
+
+    /// The mark of a file with these numbers.
+    pub(crate) fn for_file(self, files: &Files, stated: Option<char>) -> Option<char> {
+        let typed = files.has_typed_numbers().then_some('.');
+        typed.or(stated).or(self.certain()).or(self.by_delimiter(files.delimiter()))
+    }
+}
+
+/// The mark of each column of a held-out file, which may come from another program than the data.
+pub(crate) fn of_held_out(
+    files: &Files,
+    notation: &Notation,
+    stated: Option<char>,
+    ignored: &HashSet<&str>,
+) -> Result<Vec<Option<char>>, DataError> {
+    let columns =
+        Seen::scan(files, &Parser::new(notation, false).for_columns(files.heads()), usize::MAX)?;
+    let voters = columns.iter().filter(|it| !ignored.contains(&*it.head.name));
+    let file = Marks::of_file(voters).for_file(files, stated);
+    let mark = |seen: &Seen| {
+        let is_plain = stated.is_none() && seen.marks.are_plain_points(files.delimiter());
+        seen.marks
+            .certain()
+            .or(is_plain.then_some('.'))
+            .or(file)
+            .filter(|_| seen.is_mostly_numbers())
+    };
+    Ok(columns.iter().map(mark).collect())
+}

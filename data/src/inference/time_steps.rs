@@ -1,0 +1,82 @@
+//! The steps between the rows of a time series. Windows are consecutive rows, however far apart in
+//! time, so irregular steps are reported.
+
+use crate::cell::as_iso;
+use crate::inference::look::Notes;
+use crate::mistake::{counted, grouped};
+
+/// A step this many times the median is a gap. Months differ by less.
+const GAP: f64 = 1.5;
+
+/// The same where long steps are frequent: weekends and most holidays are shorter.
+const IRREGULAR_GAP: f64 = 5.0;
+
+pub(crate) struct TimeSteps {
+    /// From and to, the shortest first.
+    steps: Vec<[f64; 2]>,
+    /// Rows at the time of the row before.
+    repeated: usize,
+    rows: usize,
+}
+
+fn length([from, to]: &[f64; 2]) -> f64 {
+    to - from
+}
+
+impl TimeSteps {
+    /// `None` without a time column.
+    pub(crate) fn of(notes: &Notes) -> Option<Self> {
+        let series = (!notes.times.is_empty()).then(|| notes.series())?;
+        let pairs = series.iter().flat_map(|rows| rows.windows(2));
+        let mut steps: Vec<_> =
+            pairs.map(|rows| [0, 1].map(|at| notes.times[rows[at] as usize])).collect();
+        let repeated = steps.extract_if(.., |step| length(step) == 0.0).count();
+        steps.sort_unstable_by(|a, b| length(a).total_cmp(&length(b)));
+        Some(Self { steps, repeated, rows: notes.rows })
+    }
+
+    pub(crate) fn median(&self) -> Option<f64> {
+        self.steps.get(self.steps.len() / 2).map(length)
+    }
+
+    /// `trained` is the median step of the training rows, if these are new ones.
+    pub(crate) fn warnings(
+        &self,
+        name: &str,
+        has_dates: bool,
+        trained: Option<f64>,
+    ) -> Vec<String> {
+        let repeated = (self.repeated > 0).then(|| {
+            format!(
+                "in {} of {} rows column {name} is as in the row before; if the file holds several series, \
+                 data.group names the column that tells them apart",
+                grouped(self.repeated as u64),
+                grouped(self.rows as u64)
+            )
+        });
+        let other_step = self.median().zip(trained).filter(|(a, b)| a.max(*b) > GAP * a.min(*b));
+        let other_step = other_step.map(|(own, trained)| {
+            let unit = if has_dates { " s" } else { "" };
+            format!(
+                "column {name} has a median step of {own}{unit}, and training had {trained}{unit}"
+            )
+        });
+        other_step.or_else(|| self.gaps(name, has_dates)).into_iter().chain(repeated).collect()
+    }
+
+    fn gaps(&self, name: &str, has_dates: bool) -> Option<String> {
+        let median = self.median()?;
+        let longer =
+            |factor: f64| self.steps.iter().filter(|step| length(step) > factor * median).count();
+        let factor = if 10 * longer(GAP) > self.steps.len() { IRREGULAR_GAP } else { GAP };
+        let [from, to] =
+            self.steps.last()?.map(|time| if has_dates { as_iso(time) } else { time.to_string() });
+        (longer(factor) > 0).then(|| {
+            format!(
+                "column {name} has {} of over {factor} median steps, the longest from {from} to {to}; windows \
+                 span gaps unless a data.group column separates the stretches",
+                counted(longer(factor) as u64, "gap", "gaps")
+            )
+        })
+    }
+}

@@ -1,0 +1,205 @@
+//! The last pass: writes the partitions, the validation rows and the test rows, each to a file of its
+//! own. Memory is bounded by the buffers, not by the data.
+
+use crate::error::DataError;
+use crate::inference::labels::NO_LABEL;
+use crate::inference::look::Look;
+use crate::partition::Width;
+use crate::partition::partition_file::{Layout, PartitionWriter};
+use crate::partition::split::{Split, TEST, VALIDATION};
+use crate::problem::{Problem, Task};
+use crate::transform::Transform;
+use crate::transform::encoder::{Encoded, Encoder};
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+
+/// Bytes of all buffers together.
+const BUFFER_BYTES: usize = 32 << 20;
+
+/// So many files are written in one pass; systems allow some hundreds to be open.
+const OPEN_MAX: usize = 500;
+
+/// A part of the data as a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartFile {
+    /// Where it is.
+    pub path: PathBuf,
+    /// BLAKE3 of its bytes.
+    pub digest: [u8; 32],
+    /// Number of examples.
+    pub rows: u64,
+    /// Its size.
+    pub bytes: u64,
+}
+
+/// All parts of a data set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Parts {
+    /// The training partitions in order.
+    pub partitions: Vec<PartFile>,
+    /// The rows that models are compared by.
+    pub validation: PartFile,
+    /// The rows that the best model is scored by, if some are kept for that.
+    pub test: Option<PartFile>,
+}
+
+/// What is cut, and how.
+pub(crate) struct Cut<'a> {
+    pub(crate) look: &'a Look,
+    pub(crate) split: &'a Split,
+    pub(crate) transform: &'a Transform,
+    pub(crate) problem: &'a Problem,
+    /// The class of each row, if there are classes.
+    pub(crate) classes: Option<&'a [u32]>,
+}
+
+/// What the target of a row becomes.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum TargetOf {
+    Class(i32),
+    Value(f32),
+    Missing,
+}
+
+impl Cut<'_> {
+    /// Writes all parts into a folder.
+    pub(crate) fn write(&self, folder: &Path) -> Result<Parts, DataError> {
+        let partitions = (0..self.split.sizes.len() as u32).zip(self.split.sizes.iter().copied());
+        let held_back = [(VALIDATION, self.split.validation), (TEST, self.split.test)];
+        let parts: Vec<(u32, usize)> =
+            partitions.chain(held_back.into_iter().filter(|(_, rows)| *rows > 0)).collect();
+        let mut written = Vec::new();
+        for some in parts.chunks(OPEN_MAX) {
+            written.extend(self.write_some(some, folder)?);
+        }
+        let test = (self.split.test > 0).then(|| written.pop()).flatten();
+        let validation = written.pop().expect("there are validation rows");
+        Ok(Parts { partitions: written, validation, test })
+    }
+
+    fn write_some(
+        &self,
+        parts: &[(u32, usize)],
+        folder: &Path,
+    ) -> Result<Vec<PartFile>, DataError> {
+        let buffer = (BUFFER_BYTES / parts.len() / 4).clamp(1 << 12, 1 << 18);
+        let mut writers = Vec::new();
+        for (part, rows) in parts {
+            let path = folder.join(name_of(*part));
+            let layout = Layout::of(self.problem, *rows);
+            let file =
+                File::options().create(true).truncate(true).read(true).write(true).open(&path);
+            let writer = file.and_then(|file| PartitionWriter::new(file, &layout, buffer));
+            writers.push((path.clone(), writer.map_err(|error| refused(&path, error))?));
+        }
+        let encoder = self.encoder();
+        let width = self.problem.inputs.width();
+        let pixels = width.pixels > 0;
+        self.look.rows.go_through(pixels, |first, _, chunk| {
+            let encoded = encoder.encode(chunk);
+            for row in 0..chunk.places.len() {
+                let part = self.split.parts[first + row];
+                let Ok(at) = parts.binary_search_by_key(&rank(part), |(part, _)| rank(*part))
+                else {
+                    continue;
+                };
+                let (path, writer) = &mut writers[at];
+                let target = self.target(first + row, chunk, row);
+                let written = write_row(writer, &encoded, row, width, target);
+                written.map_err(|error| refused(path, error))?;
+            }
+            Ok(())
+        })?;
+        let files = writers.into_iter().zip(parts);
+        files
+            .map(|((path, writer), (_, rows))| {
+                let file = writer.finish().and_then(|file| described(file, &path, *rows));
+                file.map_err(|error| refused(&path, error))
+            })
+            .collect()
+    }
+
+    /// The rows of these files have the columns in the place where the transform found them.
+    pub(crate) fn encoder(&self) -> Encoder<'_> {
+        Encoder::new(self.transform, |column| {
+            (column.place, self.look.parsers[column.place].clone())
+        })
+    }
+
+    /// What the target of a row becomes; `number` counts through all files.
+    pub(crate) fn target(&self, number: usize, chunk: &crate::rows::Chunk, row: usize) -> TargetOf {
+        if let (Some(classes), Task::Classification { .. }) = (self.classes, &self.problem.task) {
+            return match classes[number] {
+                NO_LABEL => TargetOf::Missing,
+                class => TargetOf::Class(class as i32),
+            };
+        }
+        let target = self.look.roles.target;
+        let parser = &self.look.parsers[target];
+        match parser.value(parser.cell(&chunk.columns[target], row)) {
+            Some(value) => TargetOf::Value(match &self.problem.target_scaling {
+                Some(scaling) => scaling.scale(value),
+                None => crate::transform::scaling::standardized(value, 0.0, 1.0),
+            }),
+            _ => TargetOf::Missing,
+        }
+    }
+}
+
+/// The order in which parts are written: partitions, validation, test.
+fn rank(part: u32) -> u64 {
+    match part {
+        VALIDATION => u64::from(u32::MAX),
+        TEST => u64::from(u32::MAX) + 1,
+        partition => u64::from(partition),
+    }
+}
+
+/// What the file of a part is called.
+pub(crate) fn name_of(part: u32) -> String {
+    match part {
+        VALIDATION => "validation.safetensors".to_owned(),
+        TEST => "test.safetensors".to_owned(),
+        partition => format!("partition-{partition}.safetensors"),
+    }
+}
+
+fn write_row(
+    writer: &mut PartitionWriter<File>,
+    encoded: &Encoded,
+    row: usize,
+    width: Width,
+    target: TargetOf,
+) -> io::Result<()> {
+    let Width { numbers, categories, pixels } = width;
+    writer.numbers(&encoded.numbers[row * numbers..][..numbers])?;
+    writer.categories(&encoded.categories[row * categories..][..categories])?;
+    writer.pixels(&encoded.pixels[row * pixels..][..pixels])?;
+    match target {
+        TargetOf::Class(class) => writer.class(class),
+        TargetOf::Value(value) => writer.value(value),
+        // Rows without a target are in no part.
+        TargetOf::Missing => Ok(()),
+    }
+}
+
+/// Reads a file once more for its digest.
+pub(crate) fn described(mut file: File, path: &Path, rows: usize) -> io::Result<PartFile> {
+    file.seek(SeekFrom::Start(0))?;
+    let (mut hasher, mut piece, mut bytes) = (blake3::Hasher::new(), vec![0; 1 << 16], 0);
+    loop {
+        let read = file.read(&mut piece)?;
+        if read == 0 {
+            break;
+        }
+        hasher.update(&piece[..read]);
+        bytes += read as u64;
+    }
+    let digest = *hasher.finalize().as_bytes();
+    Ok(PartFile { path: path.to_owned(), digest, rows: rows as u64, bytes })
+}
+
+pub(crate) fn refused(path: &Path, source: io::Error) -> DataError {
+    DataError::Write { path: path.display().to_string(), source }
+}

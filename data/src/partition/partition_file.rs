@@ -1,0 +1,336 @@
+//! A partition as a safetensors file, which other languages read too: `numbers` `[steps, n]` f32,
+//! `categories` `[steps, m]` i32, `target` `[rows]` i32 or f32, `image` `[steps, height, width,
+//! channels]` u8; for a series also `windows` `[rows, 2]` i32: the first step of each example, and the
+//! one after its last. What a partition does not have is left out.
+//!
+//! Each tensor is one piece, so rows are written to several places at once, through small buffers:
+//! a file may be larger than memory. Equal rows give equal bytes, whatever file they came from.
+
+use crate::partition::partition_reading;
+use crate::partition::{Partition, Target, Width};
+use crate::problem::{Problem, Task};
+use crate::rows::ImageSize;
+use safetensors::Dtype;
+use safetensors::tensor::{Metadata, TensorInfo};
+use std::io::{self, Cursor, Seek, SeekFrom, Write};
+use thiserror::Error;
+
+pub(crate) const NUMBERS: &str = "numbers";
+pub(crate) const CATEGORIES: &str = "categories";
+pub(crate) const TARGET: &str = "target";
+pub(crate) const IMAGE: &str = "image";
+pub(crate) const WINDOWS: &str = "windows";
+
+/// Tensors begin at a multiple of this, which vector instructions and graphics cards like.
+const ALIGNMENT: usize = 64;
+
+/// Why bytes are not a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum PartitionError {
+    /// Not a safetensors file, or a damaged one.
+    #[error("not a partition: {0}")]
+    NotAPartition(String),
+    /// Tensors that do not belong together.
+    #[error("a partition whose {tensor} is {found}, expected {expected}")]
+    Tensor {
+        /// Its name.
+        tensor: &'static str,
+        /// Its type and shape.
+        found: String,
+        /// What it should be.
+        expected: &'static str,
+    },
+}
+
+/// What a partition file is like before its rows come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Layout {
+    /// How many examples come.
+    pub(crate) rows: usize,
+    /// How many steps come.
+    pub(crate) length: usize,
+    /// Whether examples are windows.
+    pub(crate) windows: bool,
+    pub(crate) width: Width,
+    pub(crate) image: Option<ImageSize>,
+    /// Whether targets are classes.
+    pub(crate) classes: bool,
+}
+
+impl Layout {
+    /// The layout of `rows` examples of a table.
+    pub(crate) fn of(problem: &Problem, rows: usize) -> Self {
+        Self {
+            rows,
+            length: rows,
+            windows: false,
+            width: problem.inputs.width(),
+            image: problem.inputs.image.map(|image| image.size),
+            classes: matches!(problem.task, Task::Classification { .. }),
+        }
+    }
+
+    /// The tensors in the order of the file: type and shape.
+    fn tensors(&self) -> Vec<(&'static str, Dtype, Vec<usize>)> {
+        let length = self.length;
+        let target = if self.classes { Dtype::I32 } else { Dtype::F32 };
+        let Width { numbers, categories, .. } = self.width;
+        let image = self.image.map(|ImageSize { height, width, channels }| {
+            [height, width, channels].map(|size| size as usize)
+        });
+        let tensors = [
+            (numbers > 0).then(|| (NUMBERS, Dtype::F32, vec![length, numbers])),
+            (categories > 0).then(|| (CATEGORIES, Dtype::I32, vec![length, categories])),
+            Some((TARGET, target, vec![self.rows])),
+            self.windows.then(|| (WINDOWS, Dtype::I32, vec![self.rows, 2])),
+            image.map(|shape| (IMAGE, Dtype::U8, [&[length], &shape[..]].concat())),
+        ];
+        tensors.into_iter().flatten().collect()
+    }
+
+    /// The head of the file, and where each tensor begins.
+    fn head(&self) -> (Vec<u8>, Vec<(&'static str, u64)>) {
+        let (mut infos, mut starts, mut end) = (Vec::new(), Vec::new(), 0);
+        for (name, dtype, shape) in self.tensors() {
+            let bytes = dtype.bitsize() / 8 * shape.iter().product::<usize>();
+            let info = TensorInfo { dtype, shape, data_offsets: (end, end + bytes) };
+            starts.push((name, end as u64));
+            infos.push((name.to_owned(), info));
+            end += bytes;
+        }
+        let metadata = Metadata::new(None, infos).expect("the tensors follow each other");
+        let mut json = serde_json::to_vec(&metadata).expect("names and numbers are JSON");
+        json.resize((json.len() + 8).next_multiple_of(ALIGNMENT) - 8, b' ');
+        let mut head = (json.len() as u64).to_le_bytes().to_vec();
+        head.extend(json);
+        let begin = head.len() as u64;
+        starts.iter_mut().for_each(|(_, start)| *start += begin);
+        (head, starts)
+    }
+}
+
+/// Writes the rows of a partition one after the other.
+pub(crate) struct PartitionWriter<W> {
+    file: W,
+    areas: Vec<Area>,
+    buffer_bytes: usize,
+}
+
+/// A tensor that is being written: what is not in the file yet, and where it goes.
+struct Area {
+    name: &'static str,
+    at: u64,
+    kept: Vec<u8>,
+}
+
+impl<W: Write + Seek> PartitionWriter<W> {
+    /// Begins a partition; each tensor keeps at most about `buffer_bytes` in memory.
+    pub(crate) fn new(mut file: W, layout: &Layout, buffer_bytes: usize) -> io::Result<Self> {
+        let (head, starts) = layout.head();
+        file.write_all(&head)?;
+        let area = |(name, at)| Area { name, at, kept: Vec::new() };
+        Ok(Self { file, areas: starts.into_iter().map(area).collect(), buffer_bytes })
+    }
+
+    /// Appends numbers of the next steps.
+    pub(crate) fn numbers(&mut self, numbers: &[f32]) -> io::Result<()> {
+        self.append(NUMBERS, numbers.iter().flat_map(|number| number.to_le_bytes()))
+    }
+
+    /// Appends categories of the next steps.
+    pub(crate) fn categories(&mut self, categories: &[i32]) -> io::Result<()> {
+        self.append(CATEGORIES, categories.iter().flat_map(|number| number.to_le_bytes()))
+    }
+
+    /// Appends images of the next steps.
+    pub(crate) fn pixels(&mut self, pixels: &[u8]) -> io::Result<()> {
+        self.append(IMAGE, pixels.iter().copied())
+    }
+
+    /// Appends the class of the next example.
+    pub(crate) fn class(&mut self, class: i32) -> io::Result<()> {
+        self.append(TARGET, class.to_le_bytes())
+    }
+
+    /// Appends the value of the next example.
+    pub(crate) fn value(&mut self, value: f32) -> io::Result<()> {
+        self.append(TARGET, value.to_le_bytes())
+    }
+
+    /// Appends the window of the next example: its first step, and the one after its last.
+    fn window(&mut self, start: i32, steps: usize) -> io::Result<()> {
+        let ends = [start, start + steps as i32];
+        self.append(WINDOWS, ends.into_iter().flat_map(i32::to_le_bytes))
+    }
+
+    fn append(&mut self, name: &str, bytes: impl IntoIterator<Item = u8>) -> io::Result<()> {
+        let Some(area) = self.areas.iter_mut().find(|area| area.name == name) else {
+            return Ok(());
+        };
+        area.kept.extend(bytes);
+        if area.kept.len() >= self.buffer_bytes {
+            area.flush(&mut self.file)?;
+        }
+        Ok(())
+    }
+
+    /// Writes what is left, and gives the file back.
+    pub(crate) fn finish(mut self) -> io::Result<W> {
+        for area in &mut self.areas {
+            area.flush(&mut self.file)?;
+        }
+        Ok(self.file)
+    }
+}
+
+impl Area {
+    fn flush(&mut self, file: &mut (impl Write + Seek)) -> io::Result<()> {
+        if !self.kept.is_empty() {
+            file.seek(SeekFrom::Start(self.at))?;
+            file.write_all(&self.kept)?;
+            self.at += self.kept.len() as u64;
+            self.kept.clear();
+        }
+        Ok(())
+    }
+}
+
+impl Partition {
+    /// The bytes of this partition; the same partition always gives the same. An image is written
+    /// as one row of pixels unless `image` tells its size.
+    pub fn to_bytes(&self, image: Option<ImageSize>) -> Vec<u8> {
+        assert!(self.is_whole());
+        let flat = ImageSize { height: 1, width: self.width.pixels as u32, channels: 1 };
+        let layout = Layout {
+            rows: self.rows(),
+            length: self.length().unwrap_or(0),
+            windows: self.steps > 1,
+            width: self.width,
+            image: (self.width.pixels > 0).then(|| image.unwrap_or(flat)),
+            classes: matches!(self.target, Target::Classes(_)),
+        };
+        let write = || {
+            let memory = Cursor::new(Vec::new());
+            let mut writer = PartitionWriter::new(memory, &layout, usize::MAX)?;
+            writer.numbers(&self.numbers)?;
+            writer.categories(&self.categories)?;
+            writer.pixels(&self.pixels)?;
+            self.starts.iter().try_for_each(|start| writer.window(*start, self.steps))?;
+            match &self.target {
+                Target::Classes(all) => all.iter().try_for_each(|class| writer.class(*class))?,
+                Target::Values(all) => all.iter().try_for_each(|value| writer.value(*value))?,
+            }
+            writer.finish()
+        };
+        write().expect("memory can be written").into_inner()
+    }
+
+    /// The partition in a file.
+    ///
+    /// # Errors
+    /// Anything but a whole partition.
+    pub fn from_bytes(mut bytes: &[u8]) -> Result<Self, PartitionError> {
+        let length = bytes.len() as u64;
+        partition_reading::read(&mut bytes, length, true).map(|(partition, _)| partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn any_partition() -> impl Strategy<Value = Partition> {
+        let widths = (0usize..4, 0usize..3, 0usize..5);
+        let other = (1usize..4, 1usize..9, any::<bool>(), any::<u32>());
+        (widths, other).prop_map(|((numbers, categories, pixels), (steps, rows, classes, from))| {
+            // Without inputs nothing tells the number of steps.
+            let numbers = numbers + usize::from(numbers + categories + pixels == 0);
+            let length = rows + steps - 1;
+            let number = |at: usize| (from ^ at as u32) as f32 + 0.5;
+            let starts = if steps > 1 { (0..rows as i32).collect() } else { Vec::new() };
+            Partition {
+                width: Width { numbers, categories, pixels },
+                steps,
+                starts,
+                numbers: (0..length * numbers).map(number).collect(),
+                categories: (0..length * categories).map(|at| at as i32).collect(),
+                pixels: (0..length * pixels).map(|at| at as u8).collect(),
+                target: match classes {
+                    true => Target::Classes((0..rows as i32).collect()),
+                    false => Target::Values((0..rows).map(number).collect()),
+                },
+            }
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_partition_survives_its_bytes(partition in any_partition()) {
+            prop_assert_eq!(Partition::from_bytes(&partition.to_bytes(None)), Ok(partition));
+        }
+
+        #[test]
+        fn every_truncation_and_extension_is_refused(
+            partition in any_partition(),
+            cut in 1usize..40,
+        ) {
+            let mut bytes = partition.to_bytes(None);
+            bytes.push(0);
+            prop_assert!(Partition::from_bytes(&bytes).is_err());
+            bytes.truncate(bytes.len().saturating_sub(1 + cut));
+            prop_assert!(Partition::from_bytes(&bytes).is_err());
+        }
+
+        #[test]
+        fn changed_bytes_never_panic(
+            partition in any_partition(),
+            at in any::<prop::sample::Index>(),
+            byte in any::<u8>(),
+        ) {
+            let mut bytes = partition.to_bytes(None);
+            let at = at.index(bytes.len());
+            bytes[at] = byte;
+            let _ = Partition::from_bytes(&bytes);
+        }
+    }
+
+    #[test]
+    fn the_size_of_a_buffer_changes_no_byte() {
+        let layout = Layout {
+            rows: 3,
+            length: 3,
+            windows: false,
+            width: Width { numbers: 1, categories: 1, pixels: 0 },
+            image: None,
+            classes: true,
+        };
+        let write = |buffer| {
+            let mut writer =
+                PartitionWriter::new(Cursor::new(Vec::new()), &layout, buffer).unwrap();
+            for row in 0..3 {
+                writer.numbers(&[row as f32]).unwrap();
+                writer.categories(&[row]).unwrap();
+                writer.class(row).unwrap();
+            }
+            writer.finish().unwrap().into_inner()
+        };
+        assert_eq!(write(1), write(usize::MAX));
+        assert_eq!(Partition::from_bytes(&write(1)).unwrap().numbers, [0.0, 1.0, 2.0]);
+    }
+
+    #[test]
+    fn the_bytes_of_a_partition_are_fixed() {
+        let partition = Partition::of_numbers(1, vec![1.0], Target::Classes(vec![3]));
+        let bytes = partition.to_bytes(None);
+        let text = r#"{"numbers":{"dtype":"F32","shape":[1,1],"data_offsets":[0,4]},"target":{"dtype":"I32","shape":[1],"data_offsets":[4,8]}}"#;
+        let length = (text.len() + 8).next_multiple_of(64) - 8;
+        let expected = [
+            &(length as u64).to_le_bytes()[..],
+            text.as_bytes(),
+            &vec![b' '; length - text.len()],
+            b"\x00\x00\x80\x3f\x03\x00\x00\x00",
+        ];
+        assert_eq!(bytes, expected.concat());
+    }
+}

@@ -1,0 +1,214 @@
+//! Reads a partition file from its beginning to its end, once, and holds nothing twice. Rows for
+//! which there is no memory are passed over; where they begin in the file is told instead.
+
+use crate::partition::partition_file::{
+    CATEGORIES, IMAGE, NUMBERS, PartitionError, TARGET, WINDOWS,
+};
+use crate::partition::{Partition, Target, Width, is_whole};
+use safetensors::Dtype;
+use safetensors::tensor::{Metadata, TensorInfo};
+use std::io::{self, Read};
+
+/// How much is read at once.
+const BUFFER_BYTES: usize = 1 << 18;
+
+/// The longest head of a partition file, which names five tensors.
+const HEAD_BYTES_MAX: u64 = 1 << 16;
+
+/// Where rows begin in their file, in bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Places {
+    pub(crate) numbers: u64,
+    pub(crate) categories: u64,
+    pub(crate) pixels: u64,
+}
+
+/// Reads a file of `length` bytes. Unless `hold` says so, numbers, categories and pixels are passed
+/// over.
+///
+/// # Errors
+/// Anything but a whole partition.
+pub(crate) fn read(
+    source: &mut dyn Read,
+    length: u64,
+    hold: bool,
+) -> Result<(Partition, Places), PartitionError> {
+    let (metadata, begin) = head(source, length)?;
+    let mut partition = Partition::of_numbers(0, Vec::new(), Target::Values(Vec::new()));
+    let (mut places, mut counts, mut width) = (Places::default(), [0; 3], Width::default());
+    let (mut windows, mut target) = (Vec::new(), None);
+    for name in metadata.offset_keys() {
+        let Some(info) = metadata.info(&name) else { continue };
+        let at = begin + info.data_offsets.0 as u64;
+        let mut tensor = Tensor { info, source: &mut *source, hold };
+        match name.as_str() {
+            TARGET => target = Some(tensor.target()?),
+            WINDOWS => windows = tensor.windows()?,
+            NUMBERS => {
+                let expected = (NUMBERS, Dtype::F32, "[steps, numbers] of F32");
+                (width.numbers, counts[0]) = tensor.shape(expected)?;
+                (places.numbers, partition.numbers) = (at, tensor.rows(f32::from_le_bytes)?);
+            }
+            CATEGORIES => {
+                let expected = (CATEGORIES, Dtype::I32, "[steps, categories] of I32");
+                (width.categories, counts[1]) = tensor.shape(expected)?;
+                (places.categories, partition.categories) = (at, tensor.rows(i32::from_le_bytes)?);
+            }
+            IMAGE => {
+                let expected = (IMAGE, Dtype::U8, "[steps, height, width, channels] of U8");
+                (width.pixels, counts[2]) = tensor.shape(expected)?;
+                (places.pixels, partition.pixels) = (at, tensor.rows(|[byte]: [u8; 1]| byte)?);
+            }
+            _ => tensor.pass_over()?,
+        }
+    }
+    let missing = || unexpected(TARGET, None, TARGET_EXPECTED);
+    partition.target = target.ok_or_else(missing)?;
+    partition.width = width;
+    partition.steps = steps_of(&windows)?;
+    partition.starts = windows.iter().step_by(2).copied().collect();
+    match is_whole(&partition, counts) {
+        true => Ok((partition, places)),
+        false => Err(PartitionError::Tensor {
+            tensor: TARGET,
+            found: format!("of {} rows", partition.rows()),
+            expected: "as many rows as the other tensors have",
+        }),
+    }
+}
+
+const TARGET_EXPECTED: &str = "one class (I32) or value (F32) a row";
+
+/// What the file says of its tensors, and where the first one begins.
+fn head(source: &mut dyn Read, length: u64) -> Result<(Metadata, u64), PartitionError> {
+    let mut bytes = [0; 8];
+    source.read_exact(&mut bytes).map_err(unreadable)?;
+    let bytes = u64::from_le_bytes(bytes);
+    if bytes > HEAD_BYTES_MAX.min(length) {
+        return Err(PartitionError::NotAPartition(format!("its head has {bytes} bytes")));
+    }
+    let mut json = vec![0; bytes as usize];
+    source.read_exact(&mut json).map_err(unreadable)?;
+    let metadata: Metadata = serde_json::from_slice(&json)
+        .map_err(|error| PartitionError::NotAPartition(error.to_string()))?;
+    let begin = 8 + bytes;
+    match metadata.data_len() as u64 {
+        data if begin.checked_add(data) == Some(length) => Ok((metadata, begin)),
+        data => {
+            let found = format!("{length} bytes, expected {data} after a head of {begin}");
+            Err(PartitionError::NotAPartition(found))
+        }
+    }
+}
+
+/// The next tensor of a file.
+struct Tensor<'a> {
+    info: &'a TensorInfo,
+    source: &'a mut dyn Read,
+    hold: bool,
+}
+
+impl Tensor<'_> {
+    fn bytes(&self) -> usize {
+        self.info.data_offsets.1 - self.info.data_offsets.0
+    }
+
+    /// How many values a step has, and how many there are in all; the first axis counts steps.
+    fn shape(
+        &self,
+        (name, dtype, expected): (&'static str, Dtype, &'static str),
+    ) -> Result<(usize, usize), PartitionError> {
+        match self.info.shape.as_slice() {
+            [steps, step @ ..] if self.info.dtype == dtype && !step.is_empty() => {
+                // The product of all is no larger than the file, which was checked with the head; but
+                // without steps the rest may be anything.
+                let width = step.iter().fold(1, |width: usize, size| width.saturating_mul(*size));
+                Ok((width, steps * width))
+            }
+            _ => Err(unexpected(name, Some(self.info), expected)),
+        }
+    }
+
+    fn target(&mut self) -> Result<Target, PartitionError> {
+        match (self.info.dtype, self.info.shape.len()) {
+            (Dtype::I32, 1) => Ok(Target::Classes(self.values(i32::from_le_bytes)?)),
+            (Dtype::F32, 1) => Ok(Target::Values(self.values(f32::from_le_bytes)?)),
+            _ => Err(unexpected(TARGET, Some(self.info), TARGET_EXPECTED)),
+        }
+    }
+
+    fn windows(&mut self) -> Result<Vec<i32>, PartitionError> {
+        match (self.info.dtype, self.info.shape.as_slice()) {
+            (Dtype::I32, [_, 2]) => self.values(i32::from_le_bytes),
+            _ => Err(unexpected(WINDOWS, Some(self.info), "[rows, 2] of I32")),
+        }
+    }
+
+    /// All values, or none if they are not to be held.
+    fn rows<T, const SIZE: usize>(
+        &mut self,
+        convert: impl Fn([u8; SIZE]) -> T,
+    ) -> Result<Vec<T>, PartitionError> {
+        if self.hold {
+            return self.values(convert);
+        }
+        self.pass_over().map(|()| Vec::new())
+    }
+
+    fn values<T, const SIZE: usize>(
+        &mut self,
+        convert: impl Fn([u8; SIZE]) -> T,
+    ) -> Result<Vec<T>, PartitionError> {
+        let mut values = Vec::with_capacity(self.bytes() / SIZE);
+        self.each_piece(|piece| {
+            values.extend(piece.as_chunks::<SIZE>().0.iter().map(|bytes| convert(*bytes)));
+        })?;
+        Ok(values)
+    }
+
+    fn pass_over(&mut self) -> Result<(), PartitionError> {
+        self.each_piece(|_| ())
+    }
+
+    fn each_piece(&mut self, mut take: impl FnMut(&[u8])) -> Result<(), PartitionError> {
+        let mut left = self.bytes();
+        let mut buffer = vec![0; left.min(BUFFER_BYTES)];
+        while left > 0 {
+            let piece = &mut buffer[..left.min(BUFFER_BYTES)];
+            self.source.read_exact(piece).map_err(unreadable)?;
+            take(piece);
+            left -= piece.len();
+        }
+        Ok(())
+    }
+}
+
+fn unreadable(error: io::Error) -> PartitionError {
+    PartitionError::NotAPartition(error.to_string())
+}
+
+/// How long all windows are.
+fn steps_of(windows: &[i32]) -> Result<usize, PartitionError> {
+    let length = |window: &[i32]| window[1].checked_sub(window[0]).filter(|length| *length > 0);
+    let Some(first) = windows.chunks_exact(2).next() else { return Ok(1) };
+    match length(first).filter(|_| windows.chunks_exact(2).all(|it| length(it) == length(first))) {
+        Some(steps) => Ok(steps as usize),
+        None => Err(PartitionError::Tensor {
+            tensor: WINDOWS,
+            found: "uneven".to_owned(),
+            expected: "windows of one length",
+        }),
+    }
+}
+
+fn unexpected(
+    tensor: &'static str,
+    found: Option<&TensorInfo>,
+    expected: &'static str,
+) -> PartitionError {
+    let found = match found {
+        Some(info) => format!("{:?} of {:?}", info.shape, info.dtype),
+        None => "missing".to_owned(),
+    };
+    PartitionError::Tensor { tensor, found, expected }
+}

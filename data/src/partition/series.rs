@@ -1,0 +1,145 @@
+//! Cuts a series: an example is a window of consecutive steps, and its target lies some steps after
+//! the last one. Windows never reach from one group into another.
+//!
+//! The steps are ordered by time, so the whole series is in memory while it is cut.
+
+use crate::error::DataError;
+use crate::partition::cut::{Cut, PartFile, Parts, TargetOf, described, name_of, refused};
+use crate::partition::split::{TEST, VALIDATION};
+use crate::partition::{Partition, Target, Width};
+use crate::problem::Task;
+use crate::transform::encoder::Encoded;
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+
+/// All steps, in the order of the file.
+struct Steps {
+    encoded: Encoded,
+    targets: Vec<TargetOf>,
+}
+
+impl Cut<'_> {
+    /// As [`Cut::write`], for a series.
+    pub(crate) fn write_series(&self, folder: &Path) -> Result<Parts, DataError> {
+        let steps = self.steps()?;
+        let groups = self.look.notes.series();
+        let write = |part: u32| self.write_part(part, &steps, &groups, folder);
+        let partitions: Vec<PartFile> =
+            (0..self.split.sizes.len() as u32).map(write).collect::<Result<_, _>>()?;
+        let test = (self.split.test > 0).then(|| write(TEST)).transpose()?;
+        let parts = Parts { partitions, validation: write(VALIDATION)?, test };
+        Ok(parts)
+    }
+
+    fn steps(&self) -> Result<Steps, DataError> {
+        let mut steps = Steps { encoded: Encoded::default(), targets: Vec::new() };
+        let encoder = self.encoder();
+        let pixels = self.problem.inputs.width().pixels > 0;
+        self.look.rows.go_through(pixels, |first, _, chunk| {
+            steps.encoded.extend(encoder.encode(chunk));
+            let rows = 0..chunk.places.len();
+            steps.targets.extend(rows.map(|row| self.target(first + row, chunk, row)));
+            Ok(())
+        })?;
+        Ok(steps)
+    }
+
+    fn write_part(
+        &self,
+        part: u32,
+        steps: &Steps,
+        groups: &[Vec<u32>],
+        folder: &Path,
+    ) -> Result<PartFile, DataError> {
+        let partition = self.partition(part, steps, groups);
+        let path = folder.join(name_of(part));
+        let image = self.problem.inputs.image.map(|image| image.size);
+        let write = || {
+            let options = &mut File::options();
+            let options = options.create(true).truncate(true).read(true).write(true);
+            let mut file = options.open(&path)?;
+            file.write_all(&partition.to_bytes(image))?;
+            described(file, &path, partition.rows())
+        };
+        write().map_err(|error| refused(&path, error))
+    }
+
+    /// The examples whose targets belong to `part`.
+    fn partition(&self, part: u32, steps: &Steps, groups: &[Vec<u32>]) -> Partition {
+        let window = self.transform.steps as usize;
+        let ahead = window - 1 + self.transform.horizon as usize;
+        let width = self.problem.inputs.width();
+        let target = match self.problem.task {
+            Task::Classification { .. } => Target::Classes(Vec::new()),
+            Task::Regression | Task::Own => Target::Values(Vec::new()),
+        };
+        let mut partition = Partition {
+            width,
+            steps: window,
+            starts: Vec::new(),
+            numbers: Vec::new(),
+            categories: Vec::new(),
+            pixels: Vec::new(),
+            target,
+        };
+        let mut length = 0;
+        for rows in groups {
+            // Up to which step of the group this partition has them.
+            let mut known = 0;
+            for first in 0..rows.len().saturating_sub(ahead) {
+                let target = rows[first + ahead] as usize;
+                let is_pushed = self.split.parts[target] == part
+                    && partition.push_target(steps.targets[target]);
+                if !is_pushed {
+                    continue;
+                }
+                // Windows overlap: only what is new is added, unless there is a gap.
+                let new = if known > first { known..first + window } else { first..first + window };
+                length += new.len();
+                for row in &rows[new] {
+                    partition.push_step(&steps.encoded, *row as usize, width);
+                }
+                known = first + window;
+                partition.starts.push((length - window) as i32);
+            }
+        }
+        partition
+    }
+}
+
+impl Partition {
+    /// Adds all steps, and a window that ends with each row that has enough rows of its series before
+    /// it, in the order of the file; returns these rows.
+    pub(crate) fn push_windows(&mut self, steps: &Encoded, series: &[Vec<u32>]) -> Vec<u32> {
+        let (mut windows, mut length) = (Vec::new(), 0);
+        for row in series.iter().flat_map(|rows| rows.iter().enumerate()) {
+            let (before, row) = row;
+            self.push_step(steps, *row as usize, self.width);
+            length += 1;
+            if before + 1 >= self.steps {
+                windows.push((*row, (length - self.steps) as i32));
+            }
+        }
+        windows.sort_unstable();
+        self.starts = windows.iter().map(|(_, start)| *start).collect();
+        windows.into_iter().map(|(row, _)| row).collect()
+    }
+
+    /// False for a target that is missing: there is nothing to learn.
+    fn push_target(&mut self, target: TargetOf) -> bool {
+        match (&mut self.target, target) {
+            (Target::Classes(all), TargetOf::Class(class)) => all.push(class),
+            (Target::Values(all), TargetOf::Value(value)) => all.push(value),
+            _ => return false,
+        }
+        true
+    }
+
+    fn push_step(&mut self, encoded: &Encoded, row: usize, width: Width) {
+        let Width { numbers, categories, pixels } = width;
+        self.numbers.extend_from_slice(&encoded.numbers[row * numbers..][..numbers]);
+        self.categories.extend_from_slice(&encoded.categories[row * categories..][..categories]);
+        self.pixels.extend_from_slice(&encoded.pixels[row * pixels..][..pixels]);
+    }
+}

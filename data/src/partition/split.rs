@@ -1,0 +1,259 @@
+//! Says of each row what it is for, and of each training row in which partition it goes. A pure
+//! function of what the first pass noted and of the seed: the same on every machine.
+
+use crate::error::DataError;
+use crate::inference::look::Notes;
+use crate::inference::pass::Side;
+use crate::partition::shuffle::permutation;
+use crate::spec::{DataSpec, HeldBack};
+use std::collections::HashMap;
+
+/// Unless it is said otherwise there are so many partitions, and more if they would get too large.
+const PARTITIONS: usize = 8;
+const BYTES_EACH: usize = 128 << 20;
+
+/// Instead of a partition: held back.
+pub(crate) const VALIDATION: u32 = u32::MAX;
+pub(crate) const TEST: u32 = u32::MAX - 1;
+/// No target, or of a series too few steps before it: no example.
+pub(crate) const NO_EXAMPLE: u32 = u32::MAX - 2;
+
+/// The part of the data that each row belongs to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Split {
+    /// The partition, [`VALIDATION`], [`TEST`] or [`NO_EXAMPLE`].
+    pub(crate) parts: Vec<u32>,
+    /// Rows of each partition.
+    pub(crate) sizes: Vec<usize>,
+    pub(crate) validation: usize,
+    pub(crate) test: usize,
+}
+
+impl Split {
+    /// Splits the rows; `classes` holds the class of each, if there are classes.
+    pub(crate) fn new(
+        spec: &DataSpec,
+        notes: &Notes,
+        classes: Option<&[u32]>,
+    ) -> Result<Self, DataError> {
+        let mut sides = Sides::given(spec, notes);
+        let mut order = order(spec, notes);
+        let series = series(spec, notes);
+        let strata = match notes.times.is_empty() {
+            true => classes,
+            false => series.as_deref(),
+        };
+        for (part, side) in [(&spec.test, Side::Test), (&spec.validation, Side::Validation)] {
+            // A file or a column has said it already.
+            if let HeldBack::Share(share) = part
+                && *share > 0.0
+                && !notes.sides.contains(&Some(side))
+            {
+                sides.hold_back(side, *share, &order, notes, strata);
+            }
+        }
+        // The first partition is the earliest stretch of time.
+        order.reverse();
+        let split = sides.cut(spec.partitions, notes.row_bytes, &order);
+        split.check(spec, notes.rows)?;
+        Ok(split)
+    }
+
+    fn check(&self, spec: &DataSpec, rows: usize) -> Result<(), DataError> {
+        let training: usize = self.sizes.iter().sum();
+        let before = spec.window.max(1) - 1 + spec.horizon;
+        if spec.is_series() && (self.validation == 0 || training == 0) {
+            let problem = format!(
+                "a target has {before} rows of its series before it, and of {rows} rows too few \
+                 have so many; expected a shorter window"
+            );
+            return Err(DataError::Key { key: "window", problem });
+        }
+        let (key, found) = match (self.validation, training) {
+            (0, _) => ("validation", "none for validation"),
+            (_, 0) => ("validation", "none for training"),
+            _ if self.test == 0 && spec.test != HeldBack::Share(0.0) => {
+                ("test", "none for the test")
+            }
+            _ if self.sizes.contains(&0) => {
+                let problem = format!(
+                    "{}: expected from 1 to {training}, the number of training rows",
+                    self.sizes.len()
+                );
+                return Err(DataError::Key { key: "partitions", problem });
+            }
+            _ => return Ok(()),
+        };
+        let problem = format!("of {rows} rows there is {found}, expected at least one");
+        Err(DataError::Key { key, problem })
+    }
+}
+
+/// The rows in the order in which they are held back: the latest first, or by chance.
+fn order(spec: &DataSpec, notes: &Notes) -> Vec<u32> {
+    let mut order = permutation(notes.rows, spec.seed);
+    if spec.time.is_some() {
+        let times = &notes.times;
+        order.sort_unstable_by(|a, b| {
+            times[*b as usize].total_cmp(&times[*a as usize]).then(b.cmp(a))
+        });
+    }
+    order
+}
+
+/// The series that each row is of, counted from 0; `None` if rows are no steps of several series.
+fn series(spec: &DataSpec, notes: &Notes) -> Option<Vec<u32>> {
+    if !spec.is_series() || notes.groups.is_empty() {
+        return None;
+    }
+    let mut numbers: HashMap<u64, u32> = HashMap::new();
+    let number = |group: &u64| {
+        let next = numbers.len() as u32;
+        *numbers.entry(*group).or_insert(next)
+    };
+    Some(notes.groups.iter().map(number).collect())
+}
+
+/// What rows are for.
+struct Sides {
+    /// `None` where that is still open.
+    sides: Vec<Option<Side>>,
+    /// Whether a row is the target of an example.
+    is_example: Vec<bool>,
+}
+
+impl Sides {
+    /// What files and the column `split` say.
+    fn given(spec: &DataSpec, notes: &Notes) -> Self {
+        // From the rows to train on a part that nobody named may still be taken.
+        let named = |side: &Option<Side>| side.filter(|side| *side != Side::Training);
+        let mut sides: Vec<Option<Side>> = notes.sides.iter().map(named).collect();
+        sides.resize(notes.rows, None);
+        for (first, side) in &notes.files {
+            sides[*first..].fill(Some(*side));
+        }
+        let mut is_example = vec![true; notes.rows];
+        notes.lacking.iter().for_each(|row| is_example[*row as usize] = false);
+        if spec.is_series() {
+            let before = (spec.window.max(1) - 1 + spec.horizon) as usize;
+            for row in notes.series().iter().flat_map(|rows| rows.iter().take(before)) {
+                is_example[*row as usize] = false;
+            }
+        }
+        Self { sides, is_example }
+    }
+
+    fn is_open(&self, row: usize) -> bool {
+        self.is_example[row] && self.sides[row].is_none()
+    }
+
+    /// Gives `side` its share: of each class or series if there are `strata`, whole groups if there
+    /// are groups and no series.
+    fn hold_back(
+        &mut self,
+        side: Side,
+        share: f64,
+        order: &[u32],
+        notes: &Notes,
+        strata: Option<&[u32]>,
+    ) {
+        let own = notes.files.first().map_or(notes.rows, |(first, _)| *first);
+        let all = self.is_example[..own].iter().filter(|is_example| **is_example).count();
+        let open = (0..notes.rows).filter(|row| self.is_open(*row)).count();
+        let wanted = rounded(all, share).clamp(1, open.saturating_sub(1).max(1));
+        if !notes.groups.is_empty() && (strata.is_none() || notes.times.is_empty()) {
+            return self.hold_back_groups(side, wanted, order, &notes.groups);
+        }
+        let mut quotas = match strata {
+            Some(strata) => self.quotas(&strata[..own], share),
+            None => vec![wanted],
+        };
+        for row in order.iter().map(|row| *row as usize) {
+            let stratum = strata.map_or(0, |strata| strata[row] as usize);
+            if self.is_open(row) && quotas.get(stratum).is_some_and(|quota| *quota > 0) {
+                quotas[stratum] -= 1;
+                self.sides[row] = Some(side);
+            }
+        }
+    }
+
+    /// How many rows of each stratum are held back: at least one, but not all.
+    fn quotas(&self, strata: &[u32], share: f64) -> Vec<usize> {
+        let mut counts: Vec<[usize; 2]> = Vec::new();
+        for (row, stratum) in strata.iter().enumerate().filter(|(row, _)| self.is_example[*row]) {
+            let stratum = *stratum as usize;
+            counts.resize(counts.len().max(stratum + 1), [0, 0]);
+            counts[stratum][0] += 1;
+            counts[stratum][1] += usize::from(self.is_open(row));
+        }
+        let quota = |[all, open]: [usize; 2]| match open {
+            0 | 1 => 0,
+            open => rounded(all, share).clamp(1, open - 1),
+        };
+        counts.into_iter().map(quota).collect()
+    }
+
+    /// Holds back groups, one after the other in the order of their first rows, as long as they fit.
+    fn hold_back_groups(&mut self, side: Side, wanted: usize, order: &[u32], groups: &[u64]) {
+        let mut sizes: HashMap<u64, usize> = HashMap::new();
+        for (row, group) in groups.iter().enumerate() {
+            *sizes.entry(*group).or_default() += usize::from(self.is_open(row));
+        }
+        let (mut taken, mut chosen) = (0, HashMap::new());
+        for group in order.iter().map(|row| groups[*row as usize]) {
+            let size = sizes[&group];
+            chosen.entry(group).or_insert_with(|| {
+                let fits = size > 0 && taken + size <= wanted;
+                taken += if fits { size } else { 0 };
+                fits
+            });
+        }
+        if taken == 0 {
+            let open = sizes.iter().filter(|(_, size)| **size > 0);
+            let smallest = open.min_by_key(|(group, size)| (**size, **group));
+            chosen.extend(smallest.map(|(group, _)| (*group, true)));
+        }
+        for (row, group) in groups.iter().enumerate() {
+            if self.is_open(row) && chosen[group] {
+                self.sides[row] = Some(side);
+            }
+        }
+    }
+
+    /// Cuts the training rows into partitions of nearly equal size.
+    fn cut(self, partitions: Option<u32>, row_bytes: usize, order: &[u32]) -> Split {
+        let is_training = |row: &usize| {
+            self.is_example[*row] && matches!(self.sides[*row], None | Some(Side::Training))
+        };
+        let training = (0..self.sides.len()).filter(is_training).count();
+        let large = (training * row_bytes).div_ceil(BYTES_EACH);
+        let usual = PARTITIONS.max(large).min(training).max(1);
+        let count = partitions.map_or(usual, |partitions| partitions.max(1) as usize);
+        let side = |(side, is_example): (&Option<Side>, &bool)| match side {
+            _ if !is_example => NO_EXAMPLE,
+            Some(Side::Validation) => VALIDATION,
+            Some(Side::Test) => TEST,
+            _ => 0,
+        };
+        let mut parts: Vec<u32> = self.sides.iter().zip(&self.is_example).map(side).collect();
+        let mut sizes = vec![0; count];
+        let rows = order.iter().map(|row| *row as usize).filter(is_training);
+        // Partition p has the rows from p * training / count on.
+        for (at, row) in rows.enumerate() {
+            let part = ((at + 1) * count).div_ceil(training) - 1;
+            parts[row] = part as u32;
+            sizes[part] += 1;
+        }
+        let held_back = |side| parts.iter().filter(|part| **part == side).count();
+        let (validation, test) = (held_back(VALIDATION), held_back(TEST));
+        Split { parts, sizes, validation, test }
+    }
+}
+
+fn rounded(rows: usize, share: f64) -> usize {
+    (rows as f64 * share).round() as usize
+}
+
+#[cfg(test)]
+#[path = "split_tests.rs"]
+mod tests;

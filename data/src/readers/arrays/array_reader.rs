@@ -1,0 +1,123 @@
+//! Reads the rows of one array, whichever of its indices changes fastest. Holds a few rows at a
+//! time; never knows what they mean.
+
+use crate::readers::arrays::array::Layout;
+use rawzip::{FileReader, RangeReader, ReaderAt};
+use std::io::{self, BufReader, ErrorKind, Read};
+use std::ops::Range;
+use std::sync::Arc;
+
+const BUFFER_BYTES: usize = 1 << 16;
+
+/// Where the items of an array are.
+pub(crate) enum Data {
+    /// They come one after the other.
+    Stream(Box<dyn Read>),
+    /// They lie in this part of a file, plain.
+    File(Arc<FileReader>, Range<u64>),
+}
+
+/// The rows of an array one after the other.
+pub(crate) struct ArrayReader {
+    layout: Layout,
+    data: Data,
+    /// The number of the next row.
+    next: usize,
+}
+
+impl ArrayReader {
+    /// Unpacks an array to a temporary file if its rows do not lie one after the other.
+    pub(crate) fn new(layout: Layout, data: Data) -> io::Result<Self> {
+        let row = layout.width() * layout.element.size();
+        let bytes = layout.rows().saturating_mul(row) as u64;
+        let data = match (layout.fortran, data) {
+            (false, Data::File(file, range)) => {
+                let rest = RangeReader::new(file, range);
+                Data::Stream(Box::new(BufReader::with_capacity(BUFFER_BYTES, rest)))
+            }
+            (true, Data::Stream(packed)) => {
+                let mut unpacked = tempfile::tempfile()?;
+                io::copy(&mut packed.take(bytes), &mut unpacked)?;
+                Data::File(Arc::new(unpacked.into()), 0..bytes)
+            }
+            (_, data) => data,
+        };
+        if let (Data::File(file, range), 1..) = (&data, bytes) {
+            let last = range.start.saturating_add(bytes - 1);
+            if last >= range.end {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+            read_exact_at(file, &mut [0], last)?;
+        }
+        Ok(Self { layout, data, next: 0 })
+    }
+
+    /// Goes past the next `rows` rows; they must be there all the same.
+    pub(crate) fn skip(&mut self, rows: usize) -> io::Result<()> {
+        self.next += rows;
+        let bytes = (rows * self.layout.width() * self.layout.element.size()) as u64;
+        if let Data::Stream(stream) = &mut self.data
+            && io::copy(&mut stream.take(bytes), &mut io::sink())? < bytes
+        {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        Ok(())
+    }
+
+    /// The bytes of the next `rows` rows, one row after the other.
+    pub(crate) fn read(&mut self, rows: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; rows * self.layout.width() * self.layout.element.size()];
+        match &mut self.data {
+            Data::Stream(stream) => stream.read_exact(&mut bytes)?,
+            Data::File(file, range) => {
+                gather(&self.layout, file, range.start, self.next, &mut bytes)?
+            }
+        }
+        self.next += rows;
+        Ok(bytes)
+    }
+}
+
+/// Puts together rows whose items lie apart: first those of all rows at the first place, then
+/// those at the second.
+fn gather(
+    layout: &Layout,
+    file: &FileReader,
+    start: u64,
+    first_row: usize,
+    bytes: &mut [u8],
+) -> io::Result<()> {
+    let (size, width) = (layout.element.size(), layout.width());
+    let mut items = vec![0; bytes.len() / width];
+    for place in 0..width {
+        let item = place as u64 * layout.rows() as u64 + first_row as u64;
+        read_exact_at(file, &mut items, start.saturating_add(item.saturating_mul(size as u64)))?;
+        let at = place_in_row(place, &layout.shape[1..]) * size;
+        for (row, item) in bytes.chunks_exact_mut(width * size).zip(items.chunks_exact(size)) {
+            row[at..at + size].copy_from_slice(item);
+        }
+    }
+    Ok(())
+}
+
+/// The place of an item if the last index changed fastest, from its place if the first does.
+fn place_in_row(mut place: usize, shape: &[usize]) -> usize {
+    shape.iter().fold(0, |at, length| {
+        let index = place % length;
+        place /= length;
+        at * length + index
+    })
+}
+
+fn read_exact_at(file: &FileReader, mut bytes: &mut [u8], mut at: u64) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match file.read_at(bytes, at)? {
+            0 => return Err(ErrorKind::UnexpectedEof.into()),
+            read => {
+                bytes = &mut bytes[read..];
+                at += read as u64;
+            }
+        }
+    }
+    Ok(())
+}

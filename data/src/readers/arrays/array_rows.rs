@@ -1,0 +1,133 @@
+//! The rows of a table whose columns lie in several arrays: of one NumPy file or of two IDX files.
+//! All arrays are read side by side, a few rows at a time.
+
+use crate::error::DataError;
+use crate::readers::arrays::array::{Layout, Role};
+use crate::readers::arrays::array_reader::{ArrayReader, Data};
+use crate::readers::chunk_rows::chunk_rows;
+use crate::readers::heads::{self, COLUMNS_MAX};
+use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows};
+use crate::source::format::Format;
+use crate::source::input;
+use std::io;
+use std::sync::Arc;
+
+/// An array with a name, not yet read.
+pub(crate) struct NamedArray {
+    /// Names its column, or its columns with a number each; nothing if the file does not name it.
+    pub(crate) name: String,
+    /// How it lies there.
+    pub(crate) layout: Layout,
+    /// Its items.
+    pub(crate) data: Data,
+}
+
+/// Open arrays of as many rows each.
+pub(crate) struct ArrayRows {
+    path: Arc<str>,
+    format: Format,
+    heads: Vec<ColumnHead>,
+    arrays: Vec<OpenArray>,
+    rows: usize,
+    given: usize,
+}
+
+struct OpenArray {
+    layout: Layout,
+    role: Role,
+    reader: ArrayReader,
+    /// Whether its items are read: not those of images that nobody needs.
+    wanted: bool,
+}
+
+impl ArrayRows {
+    /// The table that `arrays` of the file `path` make. Images are read only with `pixels`.
+    ///
+    /// # Errors
+    /// No array, one that has no place in a table, or arrays of different lengths.
+    pub(crate) fn open(
+        path: &Arc<str>,
+        format: Format,
+        arrays: Vec<NamedArray>,
+        pixels: bool,
+    ) -> Result<Self, DataError> {
+        let refused = |found: String, expected| DataError::NoFiles {
+            path: path.to_string(),
+            found,
+            expected,
+        };
+        let Some(first) = arrays.first() else {
+            let expected = "arrays of numbers with a row for each example";
+            return Err(refused("has no array that makes a table".to_owned(), expected));
+        };
+        let (rows, first) = (first.layout.rows(), first.name.clone());
+        let (mut names, mut open) = (Vec::new(), Vec::new());
+        for NamedArray { name, layout, data } in arrays {
+            let role = layout.role().map_err(|reason| {
+                refused(format!("is an array of {reason}"), "one or two dimensions, or images")
+            })?;
+            if layout.rows() != rows {
+                let other = layout.rows();
+                let found = format!("has {rows} rows in {first} and {other} in {name}");
+                return Err(refused(found, "as many in both"));
+            }
+            names.extend(columns(path, &name, role)?);
+            let wanted = pixels || matches!(role, Role::Columns(..));
+            let reader = ArrayReader::new(layout.clone(), data);
+            let reader = reader.map_err(|error| input::damaged(path, format, error))?;
+            open.push(OpenArray { layout, role, reader, wanted });
+        }
+        let heads = heads::of(path, names.iter().map(|(name, form)| (name.as_str(), *form)))?;
+        Ok(Self { path: path.clone(), format, heads, arrays: open, rows, given: 0 })
+    }
+
+    fn read(&mut self, rows: usize) -> io::Result<Vec<Cells>> {
+        let mut columns = Vec::with_capacity(self.heads.len());
+        for OpenArray { layout, role, reader, wanted } in &mut self.arrays {
+            if *wanted {
+                columns.extend(layout.cells(*role, reader.read(rows)?));
+            } else {
+                reader.skip(rows)?;
+                columns.push(Cells::Pixels(Vec::new()));
+            }
+        }
+        Ok(columns)
+    }
+}
+
+/// The names of an array's columns.
+fn columns(path: &str, name: &str, role: Role) -> Result<Vec<(String, Form)>, DataError> {
+    match role {
+        Role::Images { size, .. } if name.is_empty() => {
+            Ok(vec![("image".to_owned(), Form::Image(size))])
+        }
+        Role::Images { size, .. } => Ok(vec![(name.to_owned(), Form::Image(size))]),
+        Role::Columns(1, form) => Ok(vec![(name.to_owned(), form)]),
+        Role::Columns(columns, _) if columns > COLUMNS_MAX => {
+            Err(DataError::TooManyColumns { path: path.to_owned(), columns, limit: COLUMNS_MAX })
+        }
+        Role::Columns(columns, form) if name.is_empty() => Ok(vec![(String::new(), form); columns]),
+        Role::Columns(columns, form) => {
+            Ok((0..columns).map(|column| (format!("{name}_{column}"), form)).collect())
+        }
+    }
+}
+
+impl Rows for ArrayRows {
+    fn heads(&self) -> &[ColumnHead] {
+        &self.heads
+    }
+
+    fn next(&mut self) -> Result<Option<Chunk>, DataError> {
+        let rows = chunk_rows(&self.heads).min(self.rows - self.given);
+        if rows == 0 {
+            return Ok(None);
+        }
+        let columns = self.read(rows);
+        let columns = columns.map_err(|error| input::damaged(&self.path, self.format, error))?;
+        let numbers = (self.given as u64 + 1..).take(rows).collect();
+        self.given += rows;
+        let places = Places { path: self.path.clone(), unit: PlaceUnit::Row, numbers };
+        Ok(Some(Chunk { places, columns }))
+    }
+}

@@ -1,0 +1,75 @@
+//! The files of MNIST, in a small format.
+
+use crate::testing::{Folder, damage};
+use flate2::{Compression, write::GzEncoder};
+use std::io::Write;
+
+const TRAIN_IMAGES: &[u8] = &[0, 0, 8, 3, 0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 2, 1, 2, 3, 4];
+const TRAIN_LABELS: &[u8] = &[0, 0, 8, 1, 0, 0, 0, 2, 7, 8];
+const TEST_IMAGES: &[u8] = &[0, 0, 8, 3, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 2, 5, 6];
+const TEST_LABELS: &[u8] = &[0, 0, 8, 1, 0, 0, 0, 1, 9];
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn mnist() -> Folder {
+    Folder::with(&[
+        ("mnist/train-images-idx3-ubyte.gz", &gzip(TRAIN_IMAGES)),
+        ("mnist/train-labels-idx1-ubyte", TRAIN_LABELS),
+        ("mnist/t10k-images-idx3-ubyte", TEST_IMAGES),
+        ("mnist/t10k-images-idx3-ubyte.gz", &gzip(TEST_IMAGES)),
+        ("mnist/t10k-labels-idx1-ubyte.gz", &gzip(TEST_LABELS)),
+    ])
+}
+
+#[test]
+fn images_and_labels_are_found_together() {
+    let folder = mnist();
+    let train = [["[1, 2]", "7"], ["[3, 4]", "8"]];
+    for path in ["", "/train-images-idx3-ubyte.gz", "/train-labels-idx1-ubyte"] {
+        let read = folder.read(&format!("mnist{path}")).unwrap();
+        assert_eq!(read.names, ["image", "label"]);
+        assert_eq!(read.rows, train, "{path}");
+    }
+    assert_eq!(folder.read("mnist/t10k-images-idx3-ubyte.gz").unwrap().rows, [["[5, 6]", "9"]]);
+    assert_eq!(folder.source("mnist").find(None).unwrap().natural_target(), Some("label"));
+}
+
+#[test]
+fn images_without_labels_can_be_read() {
+    let folder = Folder::with(&[("new-images-idx3-ubyte", TRAIN_IMAGES)]);
+    assert_eq!(folder.read("new-images-idx3-ubyte").unwrap().rows, [["[1, 2]"], ["[3, 4]"]]);
+}
+
+#[test]
+fn labels_must_be_as_many_as_images() {
+    let folder = mnist();
+    folder.write("mnist/train-labels-idx1-ubyte", TEST_LABELS);
+    let expected = "has 2 rows in image and 1 in label, expected as many in both";
+    let told = folder.mistake("mnist");
+    assert_eq!(told, format!("mnist/train-images-idx3-ubyte.gz: {expected}"));
+}
+
+#[test]
+fn one_of_several_sets_must_be_named() {
+    let folder = Folder::with(&[("d/a-ubyte", TRAIN_IMAGES), ("d/b-ubyte", TRAIN_IMAGES)]);
+    let expected = "d: a folder with 2 sets of images, expected the path of one of its files";
+    assert_eq!(folder.mistake("d"), expected);
+}
+
+#[test]
+fn a_damaged_file_is_a_mistake_and_no_panic() {
+    damage("images", TRAIN_IMAGES);
+    damage("labels", TRAIN_LABELS);
+}
+
+#[test]
+fn labels_in_the_web_are_found_by_the_address_of_the_images() {
+    let labels =
+        crate::readers::arrays::idx::labels_of("https://host/images/train-images-idx3-ubyte.gz");
+    assert_eq!(labels.unwrap(), "https://host/images/train-labels-idx1-ubyte.gz");
+    assert_eq!(crate::readers::arrays::idx::labels_of("https://host/images.csv"), None);
+}

@@ -1,0 +1,185 @@
+//! The arrays of NumPy files as one table with a row for each example.
+//!
+//! An array `x` with a number a row is the column `x`; one with several is `x_0`, `x_1` …; bytes
+//! (`uint8`) of three or four dimensions are images. `x_train` and `y_train` are the columns `x`
+//! and `y`; `mnist.npz#test` stands for `x_test` and `y_test`. A file with a single array names no
+//! columns. Several `.npy` files are one table if one of them is named as a target, such as `y.npy`.
+
+use crate::error::DataError;
+use crate::readers::arrays::array::Layout;
+use crate::readers::arrays::array_reader::Data;
+use crate::readers::arrays::array_rows::{ArrayRows, NamedArray};
+use crate::readers::arrays::npy::{self, read_header};
+use crate::source::archive;
+use crate::source::data_file::DataFile;
+use crate::source::format::Format;
+use crate::source::input::{self, Input, Packing};
+use rawzip::RangeReader;
+use std::io::{self, Read};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Names that people give to what is to be predicted.
+const TARGETS: [&str; 6] = ["y", "label", "labels", "target", "targets", "class"];
+
+/// Words for parts of the data; the first of each three is how it is named in messages.
+const PARTS: [[&str; 3]; 3] =
+    [["train", "training", "tr"], ["test", "testing", "te"], ["val", "valid", "validation"]];
+
+/// An array, or why its items are not read.
+struct Found {
+    name: String,
+    layout: Result<Layout, String>,
+    data: Data,
+}
+
+/// Opens the table of `file`.
+pub(crate) fn open(file: &DataFile, pixels: bool) -> Result<ArrayRows, DataError> {
+    ArrayRows::open(&file.name, Format::Numpy, table(file)?.0, pixels)
+}
+
+/// The arrays of `file` that have no place in its table, each with the reason.
+pub(crate) fn left_out(file: &DataFile) -> Result<Vec<String>, DataError> {
+    Ok(table(file)?.1)
+}
+
+/// Whether a column is the natural target of a table of arrays.
+pub(crate) fn is_target(name: &str) -> bool {
+    TARGETS.iter().any(|target| target.eq_ignore_ascii_case(name))
+}
+
+/// Files that hold the columns of one table as one file, if they are named so; else as they are.
+pub(crate) fn beside_each_other(mut files: Vec<DataFile>) -> Vec<DataFile> {
+    let arrays = files.iter().all(|file| file.file_name().ends_with(".npy"));
+    let has_target = files.iter().any(|file| is_target(&split_part(&stem(file)).0));
+    if files.len() > 1 && arrays && has_target {
+        let others = files.split_off(1);
+        files[0].beside = others;
+    }
+    files
+}
+
+fn stem(file: &DataFile) -> String {
+    let stem = file.path.file_stem().unwrap_or_default();
+    stem.to_string_lossy().into_owned()
+}
+
+/// `x_train` is `x` of the part `train`.
+fn split_part(name: &str) -> (String, Option<&'static str>) {
+    let mut part = None;
+    let words = name.split(['_', '-', '.', ' ']).filter(|word| {
+        let found = part_named(word);
+        part = part.or(found);
+        found.is_none()
+    });
+    let rest = words.collect::<Vec<&str>>().join("_");
+    (rest, part)
+}
+
+fn part_named(word: &str) -> Option<&'static str> {
+    let same = |other: &&str| other.eq_ignore_ascii_case(word);
+    PARTS.iter().find(|words| words.iter().any(same)).map(|words| words[0])
+}
+
+/// The arrays that make the table, and those that do not.
+fn table(file: &DataFile) -> Result<(Vec<NamedArray>, Vec<String>), DataError> {
+    let all = arrays(file)?;
+    if let [Found { layout, .. }] = &all[..]
+        && let Err(reason) = layout.as_ref().map_err(String::clone).and_then(Layout::role)
+    {
+        let found = format!("is an array of {reason}");
+        let path = file.name.to_string();
+        return Err(DataError::NoFiles { path, found, expected: "an array of numbers" });
+    }
+    let part = wanted_part(file, &all)?;
+    let (mut table, mut left_out) = (Vec::new(), Vec::new());
+    for Found { name, layout, data } in all {
+        let (short, other) = split_part(&name);
+        if let (Some(part), Some(other)) = (part, other)
+            && part != other
+        {
+            left_out.push(format!("{name} (read by the path {}#{other})", file.path.display()));
+            continue;
+        }
+        let name = if part.is_some() && !short.is_empty() { short } else { name };
+        match layout.and_then(|layout| layout.role().map(|_| layout)) {
+            Ok(layout) => table.push(NamedArray { name, layout, data }),
+            Err(reason) => left_out.push(format!("{name} ({reason})")),
+        }
+    }
+    let rows = table.iter().max_by_key(|it| it.layout.rows().saturating_mul(it.layout.width()));
+    let rows = rows.map_or(0, |largest| largest.layout.rows());
+    table.retain(|NamedArray { name, layout, .. }| {
+        let fits = layout.rows() == rows || is_target(name);
+        if !fits {
+            left_out.push(format!("{name} ({} rows instead of {rows})", layout.rows()));
+        }
+        fits
+    });
+    Ok((table, left_out))
+}
+
+/// The part that the path names; without one the training data, if parts have names.
+fn wanted_part(file: &DataFile, all: &[Found]) -> Result<Option<&'static str>, DataError> {
+    let has = |part| all.iter().any(|found| split_part(&found.name).1 == Some(part));
+    let Some(word) = &file.part else { return Ok(Some("train").filter(|part| has(part))) };
+    match part_named(word).filter(|part| has(part)) {
+        Some(part) => Ok(Some(part)),
+        None => {
+            let names: Vec<&str> = all.iter().map(|found| found.name.as_str()).collect();
+            let found = format!("has only the arrays {}", names.join(", "));
+            let path = file.name.to_string();
+            Err(DataError::NoFiles { path, found, expected: "#train, #val or #test of those" })
+        }
+    }
+}
+
+/// All arrays of `file` and of those beside it. That of a single `.npy` file has no name.
+fn arrays(file: &DataFile) -> Result<Vec<Found>, DataError> {
+    if file.beside.is_empty() {
+        let mut input = Input::open(file)?;
+        let start = input.bytes.fill_buf();
+        let start = start.map_err(|error| input::damaged(&file.name, Format::Numpy, error))?;
+        return match start.starts_with(npy::MARK) {
+            true => Ok(vec![array(file, String::new())?]),
+            false => archive(file),
+        };
+    }
+    let files = std::iter::once(file).chain(&file.beside);
+    files.map(|file| array(file, stem(file))).collect()
+}
+
+/// The array of an `.npy` file.
+fn array(file: &DataFile, name: String) -> Result<Found, DataError> {
+    let Input { packing, bytes } = Input::open(file)?;
+    let data = match packing {
+        Packing::Plain => Data::File(Arc::new(input::open(file)?.into()), 0..u64::MAX),
+        _ => Data::Stream(Box::new(bytes)),
+    };
+    after_header(name, data).map_err(|error| input::damaged(&file.name, Format::Numpy, error))
+}
+
+/// The arrays of an `.npz` file.
+fn archive(file: &DataFile) -> Result<Vec<Found>, DataError> {
+    let damaged = |error| input::damaged(&file.name, Format::Numpy, error);
+    let members = archive::members(input::open_in_any_order(file)?).map_err(damaged)?;
+    let arrays = members.into_iter().filter_map(|(name, data)| {
+        let name = name.strip_suffix(".npy")?.to_owned();
+        Some(after_header(name, data))
+    });
+    arrays.collect::<io::Result<_>>().map_err(damaged)
+}
+
+fn after_header(name: String, data: Data) -> io::Result<Found> {
+    let (header, data) = match data {
+        Data::File(file, Range { start, end }) => {
+            let header = read_header(&mut RangeReader::new(file.clone(), start..end))?;
+            let start = start.saturating_add(header.bytes);
+            (header, Data::File(file, start..end))
+        }
+        Data::Stream(mut stream) => {
+            (read_header(&mut stream as &mut dyn Read)?, Data::Stream(stream))
+        }
+    };
+    Ok(Found { name, layout: header.layout, data })
+}

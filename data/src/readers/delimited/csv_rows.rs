@@ -1,0 +1,272 @@
+//! The rows of a delimited text table in a known [`Dialect`]. Counts every record that it skips.
+
+use crate::cell::shortened;
+use crate::error::DataError;
+use crate::examples::Examples;
+use crate::inference::suspect_rows::summary_label;
+use crate::mistake::counted;
+use crate::readers::chunk_rows::{CHUNK_BYTES, chunk_rows};
+use crate::readers::delimited::dialect::Dialect;
+use crate::readers::delimited::formula;
+use crate::readers::delimited::header::{filled, has_values};
+use crate::readers::delimited::record::Record;
+use crate::readers::delimited::records::Records;
+use crate::readers::heads;
+use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts};
+use crate::source::data_file::DataFile;
+use std::collections::BTreeMap;
+
+/// More summaries and notes in a row than this are data.
+const FOOTER_MAX: usize = 30;
+
+pub(crate) struct CsvRows {
+    file: DataFile,
+    dialect: Dialect,
+    records: Records,
+    heads: Vec<ColumnHead>,
+    header: Option<Record>,
+    /// The next record, unless the file has ended.
+    record: Option<Record>,
+    /// The line on which the record before it ended.
+    previous_line: u64,
+    /// Records that are a footer if no row follows them, with their lines.
+    footer: Vec<(Record, u64)>,
+    /// How often each summary label came up; one that recurs is a category.
+    labels: BTreeMap<&'static str, u64>,
+    /// By what they are, in singular and plural.
+    skipped: BTreeMap<[&'static str; 2], Examples>,
+}
+
+/// A chunk in the making.
+#[derive(Default)]
+struct Batch {
+    columns: Vec<Texts>,
+    lines: Vec<u64>,
+    bytes: usize,
+    ragged: Examples,
+    has_short_rows: bool,
+}
+
+impl CsvRows {
+    /// # Errors
+    /// An empty file, or names that do not tell the columns apart.
+    pub(crate) fn open(file: &DataFile, dialect: Dialect) -> Result<Self, DataError> {
+        let (mut records, mut record) = (Records::open(file, dialect.syntax)?, Record::default());
+        for _ in 0..=dialect.title_rows {
+            if !records.read(&mut record)? {
+                return Err(DataError::NoRows {
+                    path: file.name.to_string(),
+                    found: "is empty",
+                    expected: "rows",
+                });
+            }
+        }
+        if let above @ 1.. = dialect.title_rows as u64 + records.comments {
+            let table = if dialect.header { "header" } else { "table" };
+            file.skip(format!(
+                "{} above the {table} of {}",
+                counted(above, "row", "rows"),
+                file.name
+            ));
+        }
+        let names =
+            record.iter().map(|cell| if dialect.header { text_of(cell, dialect) } else { "" });
+        let names = names.take(record.len().saturating_sub(dialect.header_excess));
+        let names = dialect.row_names.then_some("").into_iter().chain(names);
+        let heads = heads::of(&file.name, names.map(|name| (name, Form::Text)))?;
+        let (header, previous_line) = (dialect.header.then(|| record.clone()), records.last_line());
+        let has_rows = !dialect.header || records.read(&mut record)?;
+        let (file, record) = (file.clone(), has_rows.then_some(record));
+        let (footer, labels, skipped) = Default::default();
+        Ok(Self {
+            file,
+            dialect,
+            records,
+            heads,
+            header,
+            record,
+            previous_line,
+            footer,
+            labels,
+            skipped,
+        })
+    }
+
+    /// Whether a record has a cell for each column; blank cells at its end do no harm.
+    fn is_whole(&self, record: &Record) -> bool {
+        let width = self.heads.len();
+        record.len() == width || record.len() > width && record.iter().skip(width).all(is_blank)
+    }
+
+    /// What a record is, if it is not a row.
+    fn noise(&self, record: &Record) -> Option<[&'static str; 2]> {
+        if record.iter().all(is_blank) {
+            return (!self.dialect.keeps_all_rows || !self.is_whole(record))
+                .then_some(["empty row", "empty rows"]);
+        }
+        if record[0].starts_with("# ") && !self.is_whole(record) || record.text() == "\x1a" {
+            return Some(["comment", "comments"]);
+        }
+        let repeats = |header: &Record| {
+            header.text() == record.text().trim_start_matches('\u{feff}')
+                && header.len() > 1
+                && !has_values(header)
+        };
+        (!self.dialect.syntax.legacy && self.header.as_ref().is_some_and(repeats))
+            .then_some(["repeated header", "repeated headers"])
+    }
+
+    fn may_be_footer(&mut self, record: &Record) -> bool {
+        if self.is_whole(record)
+            && (self.dialect.keeps_all_rows || self.dialect.syntax.legacy || self.heads.len() == 1)
+        {
+            return false;
+        }
+        if let Some(label) = label_of(record) {
+            *self.labels.entry(label).or_default() += 1;
+            return true;
+        }
+        let (first, is_whole) = (record[0].trim(), self.is_whole(record));
+        let is_sparse = !is_whole || record.iter().skip(1).all(is_blank);
+        is_sparse && first.contains([' ', ':']) && !has_values(record)
+            || !self.dialect.syntax.legacy
+                && starts_note(first)
+                && (!is_whole || 2 * filled(record) <= self.heads.len())
+    }
+
+    fn take(&mut self, record: &Record, batch: &mut Batch) {
+        let line = self.records.first_line;
+        let after = std::mem::replace(&mut self.previous_line, self.records.last_line()) + 1;
+        if self.dialect.keeps_all_rows && self.heads.len() == 1 {
+            // With one column, a missing value is a blank line.
+            (after..line).for_each(|blank| self.push(&Record::blank(), blank, batch));
+        }
+        if let Some(what) = self.noise(record) {
+            self.skipped.entry(what).or_default().add(|| format!("{}:{line}", self.file.name));
+        } else if self.may_be_footer(record) && self.footer.len() < FOOTER_MAX {
+            self.footer.push((record.clone(), line));
+        } else {
+            std::mem::take(&mut self.footer)
+                .iter()
+                .for_each(|(record, line)| self.push(record, *line, batch));
+            self.push(record, line, batch);
+        }
+    }
+
+    fn push(&self, record: &Record, line: u64, batch: &mut Batch) {
+        if !self.is_whole(record) {
+            batch.has_short_rows |= record.len() < self.heads.len();
+            batch.ragged.add(|| format!("line {line} has {}", record.len()));
+        } else if batch.ragged.count == 0 {
+            batch.lines.push(line);
+            batch.bytes += record.text().len();
+            batch
+                .columns
+                .iter_mut()
+                .zip(record.iter())
+                .for_each(|(column, cell)| column.push(text_of(cell, self.dialect)));
+        }
+    }
+
+    fn finish(&mut self, batch: &mut Batch) {
+        for (record, line) in std::mem::take(&mut self.footer) {
+            if label_of(&record).is_some_and(|label| self.labels[label] > 1) {
+                self.push(&record, line, batch);
+                continue;
+            }
+            let first = shortened(record.iter().find(|cell| !is_blank(cell)).unwrap_or_default());
+            self.skipped
+                .entry(["footer row", "footer rows"])
+                .or_default()
+                .add(|| format!("{}:{line} ({first:?})", self.file.name));
+        }
+        for ([one, many], rows) in &self.skipped {
+            self.file.skip(format!("{}: {rows}", counted(rows.count, one, many)));
+        }
+    }
+}
+
+fn is_blank(cell: &str) -> bool {
+    cell.trim_start().is_empty()
+}
+
+/// `Source: …`, `Notes`, `© …`, `* …` or a rule such as `-----`.
+fn starts_note(cell: &str) -> bool {
+    const WORDS: [&str; 7] =
+        ["note", "notes", "footnotes", "source", "sources", "quelle", "fuente"];
+    let word = || cell.split([' ', ':']).next().unwrap_or_default();
+    match cell.chars().next() {
+        Some('©' | '*') => true,
+        Some('A'..='z') if WORDS.iter().any(|it| it.eq_ignore_ascii_case(word())) => true,
+        _ => cell.len() > 2 && !cell.contains(char::is_alphanumeric),
+    }
+}
+
+/// The first filled cell, if it is a label such as `Total`.
+fn label_of(record: &Record) -> Option<&'static str> {
+    summary_label(record.iter().find(|cell| !is_blank(cell))?)
+}
+
+/// Without what keeps a spreadsheet from evaluating it: `'=1+1`, `="007"`.
+#[inline]
+fn text_of(cell: &str, dialect: Dialect) -> &str {
+    match cell.as_bytes() {
+        _ if dialect.syntax.legacy => cell,
+        [b'\'', ..] => formula::unescape(cell),
+        [b'=', b'"', inner @ .., b'"'] if inner.iter().all(u8::is_ascii_digit) => {
+            &cell[2..cell.len() - 1]
+        }
+        _ => cell,
+    }
+}
+
+impl Rows for CsvRows {
+    fn heads(&self) -> &[ColumnHead] {
+        &self.heads
+    }
+
+    fn next(&mut self) -> Result<Option<Chunk>, DataError> {
+        let Some(mut record) = self.record.take() else { return Ok(None) };
+        let rows = chunk_rows(&self.heads);
+        let columns = self.heads.iter().map(|_| Texts::with_capacity(rows)).collect();
+        let mut batch = Batch { columns, ..Batch::default() };
+        loop {
+            self.take(&record, &mut batch);
+            if !self.records.read(&mut record)? {
+                self.finish(&mut batch);
+                break;
+            }
+            // After a ragged row, the rest of the file is searched for more.
+            if batch.ragged.count == 0 && (batch.lines.len() >= rows || batch.bytes >= CHUNK_BYTES)
+            {
+                self.record = Some(record);
+                break;
+            }
+        }
+        if let Some(rows) = batch.ragged.any() {
+            let hint = match batch.has_short_rows {
+                _ if self.records.has_stray_quotes() => {
+                    "; if quotes are part of the values, set data.quoting = false (predict: --quoting false)"
+                }
+                false => "; a text with a delimiter in it must stand in quotes",
+                true => "",
+            };
+            return Err(DataError::Ragged {
+                path: self.file.name.to_string(),
+                expected: self.heads.len(),
+                rows,
+                hint,
+            });
+        }
+        let places =
+            Places { path: self.file.name.clone(), unit: PlaceUnit::Line, numbers: batch.lines };
+        Ok((places.len() > 0).then(|| Chunk {
+            places,
+            columns: batch.columns.into_iter().map(Cells::Texts).collect(),
+        }))
+    }
+}
+
+#[cfg(test)]
+#[path = "csv_rows_tests.rs"]
+mod tests;

@@ -1,0 +1,119 @@
+//! Finds the header among the first records of a text table, below any title rows.
+
+use crate::cell::{folded, number};
+use crate::readers::delimited::record::Record;
+use std::collections::{BTreeMap, HashSet};
+
+/// The most common number of cells; of equals, that of the earliest record with several.
+pub(crate) fn usual_width(sample: &[Record]) -> usize {
+    let mut counts = BTreeMap::new();
+    sample.iter().for_each(|record| *counts.entry(record.len()).or_insert(0) += 1);
+    sample
+        .iter()
+        .rev()
+        .map(Record::len)
+        .max_by_key(|width| (counts[width], *width > 1))
+        .unwrap_or(0)
+}
+
+pub(crate) fn filled(record: &Record) -> usize {
+    record.iter().filter(|cell| !cell.trim().is_empty()).count()
+}
+
+pub(crate) fn has_values(record: &Record) -> bool {
+    record.iter().any(is_value)
+}
+
+/// Whether a cell is a number or a date rather than a name.
+pub(crate) fn is_value(cell: &str) -> bool {
+    let cell = cell.trim();
+    cell.trim_start_matches(['+', '-', '.', ',']).starts_with(|it: char| it.is_ascii_digit())
+        && cell.chars().all(|it| it.is_ascii_digit() || "+-.,:/ eETZ".contains(it))
+        || number::parse(cell, '.').is_some()
+}
+
+/// The record that has one of the folded `names`, if what stands above it is not data.
+pub(crate) fn by_name(sample: &[Record], names: &HashSet<String>) -> Option<usize> {
+    let has_name = |at: &usize| sample[*at].iter().any(|cell| names.contains(&folded(cell.trim())));
+    let first = (0..sample.len()).find(has_name)?;
+    // A title or a preamble may mention the name too.
+    let is_fuller = |at: &usize| {
+        filled(&sample[*at]) >= 2 * filled(&sample[first]) && !has_values(&sample[*at])
+    };
+    let at = (first + 1..sample.len()).filter(is_fuller).find(has_name).unwrap_or(first);
+    let (header, values_follow) = (&sample[at], sample[at + 1..].iter().any(has_values));
+    let is_title = |it: &Record| {
+        filled(it) < filled(header)
+            || it[0].starts_with('#')
+            || values_follow && !(has_values(it) && has_values(header))
+    };
+    sample[..at].iter().all(is_title).then_some(at)
+}
+
+/// How many records precede the table: comments, and those that are at most half filled.
+pub(crate) fn title_rows(sample: &[Record]) -> usize {
+    let width = usual_width(sample);
+    let most = sample.iter().filter(|it| it.len() == width).map(filled).max().unwrap_or(0);
+    let is_title = |it: &&Record| {
+        2 * filled(it) <= most && !is_value(&it[0]) || it[0].starts_with('#') && it.len() != width
+    };
+    let (titles, table) = sample.split_at(sample.iter().take_while(is_title).count());
+    let Some((first, below)) = table.split_first() else { return 0 };
+    let header_follows = !has_values(first) && below.iter().any(has_values);
+    // In a table of two columns, a lone cell may be the header of numbers with decimal commas.
+    let cannot_be_rows =
+        titles.iter().all(|it| it.len() == 1 && width > 2 || it[0].starts_with('#'));
+    if header_follows || cannot_be_rows { titles.len() } else { 0 }
+}
+
+/// Whether each row starts with a name that the header has no cell for, as R writes tables.
+pub(crate) fn has_row_names(table: &[Record], are_quoted: impl FnOnce() -> bool) -> bool {
+    let [header, rows @ ..] = table else { return false };
+    let is_longer = |row: &Record| row.len() == header.len() + 1;
+    if !rows.iter().all(is_longer) || rows.iter().all(|row| row[header.len()].trim().is_empty()) {
+        return false;
+    }
+    let names: HashSet<&str> = rows.iter().map(|row| &row[0]).collect();
+    let count_up = rows.iter().zip(1..).all(|(row, number)| row[0].parse() == Ok(number));
+    names.len() == rows.len()
+        && (rows.len() > 2
+            && header.len() > 1
+            && (count_up || !names.iter().any(|it| is_value(it)))
+            || are_quoted())
+}
+
+/// How many empty cells the header ends with that no row has.
+pub(crate) fn excess(table: &[Record]) -> usize {
+    let [header, rows @ ..] = table else { return 0 };
+    let width = rows.iter().map(Record::len).max().unwrap_or(header.len());
+    let are_empty = header.iter().skip(width).all(|cell| cell.trim().is_empty());
+    if are_empty { header.len().saturating_sub(width) } else { 0 }
+}
+
+/// Whether the first record names the columns.
+pub(crate) fn has_header(sample: &[Record]) -> bool {
+    let Some((first, below)) = sample.split_first() else { return true };
+    let counts = counts_up(first);
+    let (mut names, mut cells) = (0, 0);
+    for (number, cell) in first.iter().enumerate() {
+        let column = || below.iter().filter_map(|record| record.get(number)).map(str::trim);
+        match cell.trim() {
+            "" => {}
+            cell if is_value(cell) => cells += usize::from(!counts),
+            // The word for a class comes again, a name does not.
+            cell if column().any(|other| other == cell) => cells += 1,
+            _ => {
+                let mut filled = column().filter(|cell| !cell.is_empty()).peekable();
+                names += usize::from(filled.peek().is_some() && filled.all(is_value));
+            }
+        }
+    }
+    cells == 0 || names > cells
+}
+
+/// Whether the numbers of a record go up by one, as the years of a table or the columns that
+/// nobody named do.
+fn counts_up(record: &Record) -> bool {
+    let numbers: Vec<i64> = record.iter().filter_map(|cell| cell.trim().parse().ok()).collect();
+    numbers.len() > 2 && numbers.windows(2).all(|pair| pair[0].checked_add(1) == Some(pair[1]))
+}

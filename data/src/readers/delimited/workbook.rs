@@ -1,0 +1,205 @@
+//! Converts one sheet of an xlsx workbook to a temporary CSV file with a line for each sheet row,
+//! so that title rows, totals and row numbers work as they do in text tables.
+
+use crate::cell::folded;
+use crate::error::DataError;
+use crate::readers::delimited::dialect::SAMPLE_RECORDS;
+use crate::readers::delimited::formula;
+use crate::source::data_file::DataFile;
+use crate::source::format::Format;
+use crate::source::input;
+use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx, XlsxError};
+use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::io::{BufReader, BufWriter, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use tempfile::NamedTempFile;
+
+/// The size of a sheet in Excel.
+const ROWS_MAX: u32 = 1 << 20;
+const COLUMNS_MAX: u32 = 1 << 14;
+
+type Workbook = Xlsx<BufReader<File>>;
+
+/// The sheet named by `file#sheet` or by `stated`; else the first visible one that has one of the
+/// columns `names`, or any cell.
+pub(crate) fn to_csv(
+    mut file: DataFile,
+    stated: Option<&str>,
+    names: &HashSet<String>,
+) -> Result<DataFile, DataError> {
+    let (path, bytes) = (file.name.clone(), BufReader::new(input::open(&file)?));
+    let mut book = guarded(&path, || Xlsx::new(bytes))?;
+    let sheets = book.sheets_metadata().to_vec();
+    let sheets = sheets.iter().filter(|it| it.typ == SheetType::WorkSheet);
+    let all: Vec<&str> = sheets.clone().map(|it| &*it.name).collect();
+    let part = file.part.take();
+    let sheet = match part.as_deref().or(stated) {
+        Some(name) => {
+            *all.iter().find(|it| folded(it) == folded(name)).ok_or_else(|| DataError::Key {
+                key: "sheet",
+                problem: format!("{path}: no sheet {name:?}, expected one of {all:?}"),
+            })?
+        }
+        None => {
+            let mut scored = Vec::new();
+            for sheet in sheets.filter(|it| it.visible == SheetVisible::Visible) {
+                scored.push((
+                    guarded(&path, || relevance(&mut book, &sheet.name, names))?,
+                    &*sheet.name,
+                ));
+            }
+            scored.retain(|(relevance, _)| *relevance > 0);
+            scored.sort_by_key(|(relevance, _)| std::cmp::Reverse(*relevance));
+            let [(_, best), others @ ..] = &scored[..] else {
+                return Err(DataError::NoRows {
+                    path: path.to_string(),
+                    found: "has no visible sheet with cells",
+                    expected: "rows",
+                });
+            };
+            let others: Vec<&str> = others.iter().map(|(_, name)| *name).collect();
+            if !others.is_empty() {
+                file.warnings.push(format!("{path}: sheet {best:?} is read, and {others:?} left out; data.sheet (predict: --sheet) chooses another"));
+            }
+            *best
+        }
+    };
+    let total = guarded(&path, || totals_row(&mut book, sheet))?;
+    file.warnings.extend(
+        total.map(|row| format!("left out: {path}:{}, the totals row of a table", row + 1)),
+    );
+    Ok(file.with_content(guarded(&path, || convert(&mut book, sheet, total))?))
+}
+
+fn guarded<T>(path: &str, read: impl FnOnce() -> Result<T, XlsxError>) -> Result<T, DataError> {
+    let result = catch_unwind(AssertUnwindSafe(read))
+        .unwrap_or(Err(XlsxError::Unexpected("it is inconsistent")));
+    result.map_err(|error| {
+        input::damaged(
+            path,
+            Format::Xlsx,
+            match error {
+                XlsxError::Io(error) => error,
+                other => std::io::Error::other(other.to_string()),
+            },
+        )
+    })
+}
+
+/// 0 for an empty sheet, 3 if its first row has one of `names`, 2 if an early row does, else 1.
+fn relevance(book: &mut Workbook, sheet: &str, names: &HashSet<String>) -> Result<u8, XlsxError> {
+    let (mut cells, mut first) = (book.worksheet_cells_reader(sheet)?, None);
+    while let Some(cell) = cells.next_cell()? {
+        let (row, text) = (cell.get_position().0, text_of(cell.get_value()));
+        if text.is_empty() {
+            continue;
+        }
+        match row.abs_diff(*first.get_or_insert(row)) as usize {
+            SAMPLE_RECORDS.. => break,
+            below if names.contains(&folded(&text)) => return Ok(2 + u8::from(below == 0)),
+            _ => {}
+        }
+    }
+    Ok(u8::from(first.is_some()))
+}
+
+/// The one row with `SUBTOTAL` formulas, which Excel writes below a table. It may have no label.
+fn totals_row(book: &mut Workbook, sheet: &str) -> Result<Option<u32>, XlsxError> {
+    let (mut cells, mut total, mut last) = (book.worksheet_cells_reader(sheet)?, None, 0);
+    while let Some(cell) = cells.next_formula()? {
+        last = cell.get_position().0;
+        if cell.get_value().starts_with("SUBTOTAL(") && *total.get_or_insert(last) != last {
+            return Ok(None);
+        }
+    }
+    Ok(total.filter(|row| *row == last))
+}
+
+/// A cell that is merged with those below it stands in each of their rows.
+fn convert(
+    book: &mut Workbook,
+    sheet: &str,
+    skipped: Option<u32>,
+) -> Result<NamedTempFile, XlsxError> {
+    // A sheet's own `dimension` is optional, and counts formatted empty cells.
+    let (mut left, mut right) = (COLUMNS_MAX, 0);
+    each_cell(book, sheet, |_, column, _| {
+        (left, right) = (left.min(column), right.max(column));
+        Ok(())
+    })?;
+    let merged = book.merge_cells_by_sheet_name(sheet)?;
+    let last_rows: HashMap<_, _> = merged.iter().map(|it| (it.start, it.end.0)).collect();
+    let mut out = BufWriter::new(NamedTempFile::new()?);
+    // The text of each column, and the last row that it holds for.
+    let mut cells = vec![(String::new(), 0); (right + 1).saturating_sub(left) as usize];
+    let mut write = |cells: &[(String, u32)], row: u32| {
+        let texts = cells.iter().map(|(text, last)| if row <= *last { &**text } else { "" });
+        writeln!(out, "{}", texts.collect::<Vec<_>>().join(","))
+    };
+    let mut line = 0;
+    each_cell(book, sheet, |row, column, value| {
+        if Some(row) == skipped {
+            return Ok(());
+        }
+        (std::mem::replace(&mut line, row)..row).try_for_each(|row| write(&cells, row))?;
+        let text = formula::escape(&text_of(value)).replace(['\r', '\n'], " ").replace('"', "\"\"");
+        let last = last_rows.get(&(row, column)).copied().unwrap_or(row).max(row);
+        cells[(column - left) as usize] = (format!("\"{text}\""), last);
+        Ok(())
+    })?;
+    write(&cells, line)?;
+    Ok(out.into_inner().map_err(|error| error.into_error())?)
+}
+
+/// Visits the filled cells in reading order.
+fn each_cell(
+    book: &mut Workbook,
+    sheet: &str,
+    mut visit: impl FnMut(u32, u32, &DataRef<'_>) -> std::io::Result<()>,
+) -> Result<(), XlsxError> {
+    let (mut cells, mut last) = (book.worksheet_cells_reader(sheet)?, None);
+    while let Some(cell) = cells.next_cell()? {
+        let (row, column) = cell.get_position();
+        if row >= ROWS_MAX
+            || column >= COLUMNS_MAX
+            || last.replace((row, column)) >= Some((row, column))
+        {
+            return Err(XlsxError::Unexpected("a cell is out of order or outside the sheet"));
+        }
+        if *cell.get_value() != DataRef::Empty {
+            visit(row, column, cell.get_value())?;
+        }
+    }
+    Ok(())
+}
+
+/// Dates in ISO 8601; durations and times of day in seconds.
+fn text_of(value: &DataRef<'_>) -> String {
+    match value {
+        DataRef::Empty => String::new(),
+        DataRef::Int(number) => number.to_string(),
+        DataRef::Float(number) => number.to_string(),
+        DataRef::Bool(flag) => flag.to_string(),
+        DataRef::SharedString(text) => (*text).to_owned(),
+        DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => {
+            text.clone()
+        }
+        DataRef::Error(error) => error.to_string(),
+        DataRef::DateTime(time) if time.is_duration() || (0.0..1.0).contains(&time.as_f64()) => {
+            ((time.as_f64() * 86_400e3).round() / 1e3).to_string()
+        }
+        // Some writers give dates before 1900 a negative serial.
+        DataRef::DateTime(time) if time.as_f64() < 0.0 => crate::cell::timestamp::TimeUnit::Serial
+            .time(time.as_f64())
+            .map(crate::cell::as_iso)
+            .unwrap_or_default(),
+        DataRef::DateTime(time) => {
+            let (year, month, day, hour, minute, second, milli) = time.to_ymd_hms_milli();
+            let text = format!(
+                "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}"
+            );
+            text.trim_end_matches(".000").trim_end_matches("T00:00:00").to_owned()
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Images in files of their own. In a folder with a folder for each class, the class is the label
+//! of an image.
+//!
+//! In a folder with `train` and `test` (or `val`) in it the data is the first; the others are named
+//! by their own path: `photos/test`.
+
+use crate::error::DataError;
+use crate::examples::Examples;
+use crate::readers::images::decode_images::{ImageFile, guarded};
+use crate::readers::images::picture::{Picture, is_picture, starts_as_picture};
+use crate::readers::images::survey::{Survey, stride};
+use crate::source::data_file::DataFile;
+use crate::source::locate::entries;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+/// Folders within folders that are looked into.
+const DEPTH_MAX: usize = 16;
+
+/// Images that are rows of a table.
+#[derive(Debug, Clone)]
+pub(crate) struct Album {
+    /// The folder that holds all.
+    pub(crate) root: PathBuf,
+    pub(crate) survey: Survey,
+    /// The names of the classes; none if the images lie side by side.
+    pub(crate) classes: Vec<String>,
+    /// Each image, and its class.
+    pub(crate) images: Vec<(PathBuf, usize)>,
+    /// Files that are neither PNG nor JPEG.
+    pub(crate) skipped: Examples,
+    /// The folders of other parts beside the training data: `test`.
+    pub(crate) others: Vec<String>,
+}
+
+impl Album {
+    /// The images in `folder` and in the folders there; `None` if there is no image.
+    pub(crate) fn in_folder(
+        folder: &Path,
+        size: Option<[u32; 2]>,
+        legacy_files: bool,
+    ) -> Result<Option<Self>, DataError> {
+        let is_training = |path: &PathBuf| path.is_dir() && named(path, &["train", "training"]);
+        let is_other =
+            |path: &PathBuf| named(path, &["test", "testing", "val", "valid", "validation"]);
+        let inside = entries(folder, &folder.display().to_string())?;
+        let training = inside.iter().find(|path| is_training(path));
+        let others: Vec<String> = match training {
+            Some(_) => {
+                inside.iter().filter(|path| is_other(path)).map(|it| name(folder, it)).collect()
+            }
+            None => Vec::new(),
+        };
+        let root = training.filter(|_| !others.is_empty()).map_or(folder, |training| training);
+        let (mut paths, mut skipped) = (Vec::new(), Examples::default());
+        collect(root, DEPTH_MAX, &mut paths, &mut skipped)?;
+        paths.retain(|path| !legacy_files || version_1_read(&name(root, path)));
+        match paths.is_empty() {
+            true => Ok(None),
+            false => {
+                Self::of(root, paths, size).map(|album| Some(Self { skipped, others, ..album }))
+            }
+        }
+    }
+
+    /// The images `paths`; those that lie in folders of `root` have these as their classes.
+    pub(crate) fn of(
+        root: &Path,
+        paths: Vec<PathBuf>,
+        size: Option<[u32; 2]>,
+    ) -> Result<Self, DataError> {
+        let sample = || {
+            paths
+                .iter()
+                .step_by(stride(paths.len()))
+                .map(|path| ImageFile { path: path.clone(), name: name(root, path) })
+        };
+        let survey = Survey::of(sample(), size).ok_or_else(|| undecodable(root, sample()))?;
+        let mut classes: Vec<String> = Vec::new();
+        let mut images = Vec::with_capacity(paths.len());
+        for path in paths {
+            let mut inner = path.strip_prefix(root).unwrap_or(&path).components();
+            let first = inner.next().map(|it| it.as_os_str().to_string_lossy().into_owned());
+            let class = first.filter(|_| inner.next().is_some()).unwrap_or_default();
+            // Images of one class follow each other.
+            let known = classes.iter().rposition(|other| *other == class);
+            images.push((path, known.unwrap_or(classes.len())));
+            if known.is_none() {
+                classes.push(class);
+            }
+        }
+        if classes == [""] {
+            classes.clear();
+        }
+        Ok(Self {
+            root: root.to_owned(),
+            survey,
+            classes,
+            images,
+            skipped: Examples::default(),
+            others: Vec::new(),
+        })
+    }
+
+    /// What all images take on the disk.
+    pub(crate) fn bytes(&self) -> u64 {
+        let sizes = self.images.iter().map(|(path, _)| path.metadata().map_or(0, |it| it.len()));
+        sizes.sum()
+    }
+}
+
+fn undecodable(root: &Path, sample: impl Iterator<Item = ImageFile>) -> DataError {
+    let mut images = Examples::default();
+    for image in sample {
+        if let Err(reason) = guarded(&image, |bytes| Picture::decode(bytes, None)) {
+            images.add(|| format!("{} ({reason})", image.name));
+        }
+    }
+    let root = if root.as_os_str().is_empty() { Path::new(".") } else { root };
+    DataError::NoImages { path: root.display().to_string(), images }
+}
+
+/// How people find an image: by its path in the folder of all.
+pub(crate) fn name(root: &Path, path: &Path) -> String {
+    path.strip_prefix(root).unwrap_or(path).display().to_string()
+}
+
+/// The folder that holds all of `files`.
+pub(crate) fn common_folder(files: &[DataFile]) -> PathBuf {
+    let parent = |file: &DataFile| file.path.parent().unwrap_or(Path::new("")).to_owned();
+    let mut folder = files.first().map(parent).unwrap_or_default();
+    while !files.iter().all(|file| file.path.starts_with(&folder)) && folder.pop() {}
+    folder
+}
+
+fn named(path: &Path, names: &[&str]) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+    names.contains(&name.as_str())
+}
+
+fn collect(
+    folder: &Path,
+    depth: usize,
+    images: &mut Vec<PathBuf>,
+    skipped: &mut Examples,
+) -> Result<(), DataError> {
+    for path in entries(folder, &folder.display().to_string())? {
+        // Names are cheaper to look at than files.
+        let name = path.to_string_lossy();
+        if is_picture(&name) || path.extension().is_none() && has_picture(&path) {
+            images.push(path);
+        } else if depth > 0 && path.is_dir() {
+            collect(&path, depth - 1, images, skipped)?;
+        } else {
+            skipped.add(|| name.into_owned());
+        }
+    }
+    Ok(())
+}
+
+fn version_1_read(relative: &str) -> bool {
+    let name = relative.to_ascii_lowercase();
+    [".png", ".jpg", ".jpeg"].iter().any(|end| name.ends_with(end))
+        && !name.split('/').any(|part| part.starts_with('_'))
+}
+
+fn has_picture(path: &Path) -> bool {
+    let mut start = [0; 4];
+    path.is_file()
+        && std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+        && starts_as_picture(&start)
+}

@@ -1,0 +1,86 @@
+//! Decodes many images at once, on all processors. The result does not depend on how many there
+//! are.
+
+use crate::examples::Examples;
+use crate::readers::images::picture::{ImageSpec, Picture};
+use std::borrow::Cow;
+use std::io::{self, ErrorKind};
+use std::num::NonZero;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::thread;
+
+/// An image that is still to be decoded.
+pub(crate) trait Encoded: Sync {
+    /// How people find it.
+    fn name(&self) -> String;
+    /// Its bytes as PNG or JPEG.
+    fn bytes(&self) -> io::Result<Cow<'_, [u8]>>;
+}
+
+/// An image in a file of its own.
+pub(crate) struct ImageFile {
+    pub(crate) path: PathBuf,
+    pub(crate) name: String,
+}
+
+impl Encoded for ImageFile {
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn bytes(&self) -> io::Result<Cow<'_, [u8]>> {
+        std::fs::read(&self.path).map(Cow::Owned)
+    }
+}
+
+/// Decodes `image`, or says why that is none.
+pub(crate) fn guarded<T>(
+    image: &impl Encoded,
+    decode: impl FnOnce(&[u8]) -> Result<T, String>,
+) -> Result<T, String> {
+    let bytes = image.bytes().map_err(|error| match error.kind() {
+        ErrorKind::NotFound => "no such file".to_owned(),
+        ErrorKind::IsADirectory => "names no file".to_owned(),
+        _ => error.to_string(),
+    })?;
+    // A damaged image is a mistake also where its decoder gives up.
+    let decoded = catch_unwind(AssertUnwindSafe(|| decode(&bytes)));
+    decoded.unwrap_or_else(|_| Err("it is contradictory".to_owned()))
+}
+
+/// The pixels of `images`, one after the other, or all that are none.
+pub(crate) fn decode_all<T: Encoded>(images: &[T], spec: ImageSpec) -> Result<Vec<u8>, Examples> {
+    let mut pixels = vec![0; images.len() * spec.size.bytes()];
+    let threads = thread::available_parallelism().map_or(1, NonZero::get);
+    let share = images.len().div_ceil(threads).max(1);
+    let broken = thread::scope(|scope| {
+        let parts = images.chunks(share).zip(pixels.chunks_mut(share * spec.size.bytes()));
+        let decode = |(images, pixels)| scope.spawn(move || decode_into(pixels, images, spec));
+        let threads: Vec<_> = parts.map(decode).collect();
+        let mut broken = Examples::default();
+        for thread in threads {
+            add_all(&mut broken, thread.join().expect("decoding catches all that fails"));
+        }
+        broken
+    });
+    broken.any().map_or(Ok(pixels), Err)
+}
+
+fn decode_into<T: Encoded>(pixels: &mut [u8], images: &[T], spec: ImageSpec) -> Examples {
+    let mut broken = Examples::default();
+    for (image, pixels) in images.iter().zip(pixels.chunks_exact_mut(spec.size.bytes())) {
+        match guarded(image, |bytes| Picture::decode(bytes, spec.tone)) {
+            Ok(picture) => pixels.copy_from_slice(&picture.sized(spec.size)),
+            Err(reason) => broken.add(|| format!("{} ({reason})", image.name())),
+        }
+    }
+    broken
+}
+
+/// Counts `more` mistakes with those in `all`.
+pub(crate) fn add_all(all: &mut Examples, more: Examples) {
+    let unnamed = more.count.saturating_sub(more.first.len() as u64);
+    more.first.into_iter().for_each(|example| all.add(|| example));
+    all.count += unnamed;
+}

@@ -1,0 +1,93 @@
+//! Chooses size, channels and tone for a set of images from an evenly spaced sample, so that no
+//! single file decides.
+
+use crate::readers::images::decode_images::{Encoded, guarded};
+use crate::readers::images::picture::{ImageSpec, Probe, Tone};
+use crate::rows::ImageSize;
+
+const SAMPLE_MAX: usize = 500;
+
+/// The longer side of images without a stated size: photographs are far larger.
+const SIDE_MAX: u32 = 256;
+
+/// 16-bit images that span less than this would keep under six bits, and are stretched.
+const SPAN_MIN: u16 = 1 << 14;
+
+/// Every how many of `count` images one is sampled.
+pub(crate) fn stride(count: usize) -> usize {
+    count.div_ceil(SAMPLE_MAX).max(1)
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Survey {
+    pub(crate) spec: ImageSpec,
+    /// Where the spec loses something.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Survey {
+    /// `None` if none of the images is one; broken images are reported when all are read.
+    pub(crate) fn of(
+        sample: impl Iterator<Item = impl Encoded>,
+        stated: Option<[u32; 2]>,
+    ) -> Option<Self> {
+        let probes: Vec<Probe> =
+            sample.filter_map(|image| guarded(&image, Probe::of).ok()).collect();
+        let usual = usual_size(&probes)?;
+        let [height, width] = stated.unwrap_or_else(|| shrunk(usual)).map(|side| side.max(1));
+        let coloured = probes.iter().filter(|it| it.size.channels == 3).count();
+        let channels = if coloured > 1 || 2 * coloured >= probes.len() { 3 } else { 1 };
+        let votes =
+            |light| probes.iter().filter(|it| it.is_white_on_transparent == Some(light)).count();
+        let tone = Tone {
+            background: if votes(true) > votes(false) { 0 } else { 255 },
+            range: narrow_range(&probes),
+        };
+
+        let (mut warnings, all) = (Vec::new(), probes.len());
+        let others = probes.iter().filter(|it| [it.size.height, it.size.width] != usual).count();
+        if others > 0 && stated.is_none() {
+            warnings.push(format!("the images differ in size ({others} of {all} sampled) and are resized to {height} × {width}; data.size sets another"));
+        }
+        if coloured > 0 && channels == 1 {
+            warnings.push(format!(
+                "1 of {all} sampled images is in colour, and is converted to greyscale"
+            ));
+        }
+        warnings.extend(tone.range.map(|[low, high]| format!("16-bit pixel values from {low} to {high} are stretched to 8 bits; others are clipped")));
+        Some(Self {
+            spec: ImageSpec { size: ImageSize { height, width, channels }, tone: Some(tone) },
+            warnings,
+        })
+    }
+}
+
+/// The size of the majority, or else the median height and width.
+fn usual_size(probes: &[Probe]) -> Option<[u32; 2]> {
+    let median = |side: fn(&Probe) -> u32| {
+        let mut sides: Vec<u32> = probes.iter().map(side).collect();
+        sides.sort_unstable();
+        sides.get(sides.len() / 2).copied()
+    };
+    Some([median(|it| it.size.height)?, median(|it| it.size.width)?])
+}
+
+fn shrunk(size: [u32; 2]) -> [u32; 2] {
+    let longer = size[0].max(size[1]).max(SIDE_MAX);
+    size.map(|side| (u64::from(side) * u64::from(SIDE_MAX) / u64::from(longer)) as u32)
+}
+
+/// The range that 16-bit images use, without the most extreme percent of the files.
+fn narrow_range(probes: &[Probe]) -> Option<[u16; 2]> {
+    let (mut lows, mut highs): (Vec<u16>, Vec<u16>) =
+        probes.iter().filter_map(|it| it.range).unzip();
+    // Among 8-bit images, a few deep ones show the same brightness scale.
+    if 2 * lows.len() < probes.len() {
+        return None;
+    }
+    lows.sort_unstable();
+    highs.sort_unstable_by(|a, b| b.cmp(a));
+    let extremes = if lows.len() < 5 { 0 } else { lows.len().div_ceil(100) };
+    let (low, high) = (*lows.get(extremes)?, *highs.get(extremes)?);
+    (low < high && high - low < SPAN_MIN).then_some([low, high])
+}

@@ -1,0 +1,153 @@
+//! Cuts a JSON file into the objects that its rows are: one a line, or all in one list. Knows
+//! where an object ends, never what is in it.
+
+use crate::error::DataError;
+use crate::source::data_file::DataFile;
+use crate::source::input::{Input, Packing, read_error};
+use std::io::BufRead;
+use std::sync::Arc;
+
+/// The longest object accepted.
+const OBJECT_BYTES_MAX: usize = 64 << 20;
+
+/// An open file and its current object.
+pub(crate) struct Objects {
+    path: Arc<str>,
+    packing: Packing,
+    bytes: Box<dyn BufRead>,
+    line: u64,
+    object: Vec<u8>,
+}
+
+/// What stands at the current place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Found {
+    /// An object that starts in this line.
+    Object(u64),
+    /// Something else in this line.
+    Other(u64),
+    /// Nothing more.
+    End,
+}
+
+/// Where in an object a byte stands.
+#[derive(Default)]
+struct Within {
+    depth: usize,
+    in_text: bool,
+    escaped: bool,
+    /// The last byte outside texts that is no white space.
+    last: u8,
+}
+
+impl Within {
+    /// Whether the object ends before `byte`, since a line breaks off in front of another object.
+    fn breaks_off(&self, byte: u8) -> bool {
+        let starts_other =
+            byte == b'{' && !self.in_text && !matches!(self.last, b':' | b',' | b'[');
+        self.depth > 0 && (starts_other || byte == b'\n' && self.in_text)
+    }
+
+    /// Takes in the next byte; says whether the object ends with it.
+    fn follow(&mut self, byte: u8) -> bool {
+        if self.in_text {
+            self.in_text = self.escaped || byte != b'"';
+            self.escaped = byte == b'\\' && !self.escaped;
+            self.last = byte;
+            return false;
+        }
+        match byte {
+            b'"' => self.in_text = true,
+            b'{' | b'[' => self.depth += 1,
+            b'}' | b']' => self.depth = self.depth.saturating_sub(1),
+            _ => {}
+        }
+        if !byte.is_ascii_whitespace() {
+            self.last = byte;
+        }
+        self.depth == 0
+    }
+}
+
+impl Objects {
+    /// Opens `file`; there is no object until [`Objects::advance`].
+    pub(crate) fn open(file: &DataFile) -> Result<Self, DataError> {
+        let Input { packing, bytes } = Input::open(file)?;
+        Ok(Self { path: file.name.clone(), packing, bytes, line: 1, object: Vec::new() })
+    }
+
+    /// The bytes of the current object.
+    pub(crate) fn object(&self) -> &[u8] {
+        &self.object
+    }
+
+    /// The path, for messages.
+    pub(crate) fn path(&self) -> &Arc<str> {
+        &self.path
+    }
+
+    /// Moves to the next object.
+    pub(crate) fn advance(&mut self) -> Result<Found, DataError> {
+        self.object.clear();
+        let Some(first) = self.skip_between()? else { return Ok(Found::End) };
+        let line = self.line;
+        if first != b'{' {
+            self.skip_line()?;
+            return Ok(Found::Other(line));
+        }
+        let mut within = Within::default();
+        while !self.take(&mut within)? {
+            if self.object.len() > OBJECT_BYTES_MAX {
+                let (path, limit) = (self.path.to_string(), OBJECT_BYTES_MAX);
+                return Err(DataError::LongLine { path, line, limit });
+            }
+        }
+        Ok(Found::Object(line))
+    }
+
+    /// Takes what is in the buffer of the current object; says whether it is complete.
+    fn take(&mut self, within: &mut Within) -> Result<bool, DataError> {
+        let buffer = self.bytes.fill_buf();
+        let buffer = buffer.map_err(|error| read_error(&self.path, self.packing, error))?;
+        let (mut length, mut ended) = (0, buffer.is_empty());
+        for byte in buffer {
+            ended = within.breaks_off(*byte);
+            if ended {
+                break;
+            }
+            length += 1;
+            self.line += u64::from(*byte == b'\n');
+            ended = within.follow(*byte);
+            if ended {
+                break;
+            }
+        }
+        self.object.extend_from_slice(&buffer[..length]);
+        self.bytes.consume(length);
+        Ok(ended)
+    }
+
+    /// Skips what may stand between objects; gives the byte that follows.
+    fn skip_between(&mut self) -> Result<Option<u8>, DataError> {
+        loop {
+            let buffer = self.bytes.fill_buf();
+            let buffer = buffer.map_err(|error| read_error(&self.path, self.packing, error))?;
+            let Some(byte) = buffer.first().copied() else { return Ok(None) };
+            // A byte order mark has three bytes.
+            let between = byte.is_ascii_whitespace()
+                || matches!(byte, b',' | b'[' | b']' | 0xef | 0xbb | 0xbf);
+            if !between {
+                return Ok(Some(byte));
+            }
+            self.line += u64::from(byte == b'\n');
+            self.bytes.consume(1);
+        }
+    }
+
+    fn skip_line(&mut self) -> Result<(), DataError> {
+        let skipped = self.bytes.skip_until(b'\n');
+        skipped.map_err(|error| read_error(&self.path, self.packing, error))?;
+        self.line += 1;
+        Ok(())
+    }
+}

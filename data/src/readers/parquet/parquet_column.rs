@@ -1,0 +1,306 @@
+//! One column of a Parquet row group, as texts or numbers. Source: Parquet's `LogicalTypes.md`;
+//! older files say the same by "converted types".
+
+use crate::cell::timestamp::seconds_of;
+use crate::readers::images::picture::ImageSpec;
+use crate::rows::{Cells, Form, Texts};
+use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type};
+use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
+use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int96};
+use parquet::errors::ParquetError;
+use parquet::schema::types::ColumnDescriptor;
+
+const SECONDS_A_DAY: f64 = 86_400.0;
+/// 1 January 1970 as a Julian day, by which the oldest dates count.
+const JULIAN_1970: f64 = 2_440_588.0;
+
+/// What a column holds.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Kind {
+    /// Texts.
+    Text,
+    /// True or false.
+    Flag,
+    /// Numbers, to be divided by the power of ten of a decimal, or 1.
+    Number(f64),
+    /// Whole numbers without a sign, which lie in the file as if they had one.
+    Unsigned,
+    /// Numbers of 16 bits.
+    Half,
+    /// Moments in so many units a second; fewer than 1 if the unit is a day.
+    Date(f64),
+    /// Dates, converted without rounding.
+    Days,
+    /// Timestamps in so many ticks a second, converted as text is.
+    Timestamp(i64),
+    /// Durations and times of day in so many ticks a second; read as seconds.
+    Duration(i64),
+    /// Images as PNG or JPEG, which are given this size.
+    Image(ImageSpec),
+}
+
+impl Kind {
+    /// What `column` holds, or why it cannot stand in a table.
+    pub(crate) fn of(column: &ColumnDescriptor) -> Result<Self, &'static str> {
+        if column.max_rep_level() > 0 {
+            return Err("a list");
+        }
+        if column.name().starts_with("__index_level_") {
+            return Err("the row numbers of pandas");
+        }
+        match column.physical_type() {
+            Type::BOOLEAN => Ok(Kind::Flag),
+            Type::INT96 => Ok(Kind::Date(1.0)),
+            Type::FLOAT | Type::DOUBLE => Ok(Kind::Number(1.0)),
+            Type::INT32 | Type::INT64 => Ok(whole(column)),
+            Type::BYTE_ARRAY => Ok(decimal(column).unwrap_or(Kind::Text)),
+            Type::FIXED_LEN_BYTE_ARRAY => match column.logical_type_ref() {
+                Some(LogicalType::Float16) => Ok(Kind::Half),
+                _ => decimal(column).ok_or("bytes"),
+            },
+        }
+    }
+
+    /// The same, with values that do not depend on the writer's unit.
+    pub(crate) fn in_seconds(self, column: &ColumnDescriptor, duration: Option<i64>) -> Self {
+        match (self, column.logical_type_ref(), column.converted_type()) {
+            (Kind::Date(..1.0), ..) => Kind::Days,
+            (Kind::Date(ticks), ..) => Kind::Timestamp(ticks as i64),
+            (_, Some(LogicalType::Time(time)), _) => Kind::Duration(ticks(&time.unit)),
+            (_, _, ConvertedType::TIME_MILLIS) => Kind::Duration(1_000),
+            (_, _, ConvertedType::TIME_MICROS) => Kind::Duration(1_000_000),
+            (Kind::Number(1.0), ..) => duration.map_or(self, Kind::Duration),
+            _ => self,
+        }
+    }
+
+    /// What its cells are.
+    pub(crate) fn form(self) -> Form {
+        match self {
+            Kind::Text => Form::Text,
+            Kind::Flag => Form::Flag,
+            Kind::Number(_) | Kind::Unsigned | Kind::Half => Form::Number,
+            Kind::Date(units) if units < 1.0 => Form::Day,
+            Kind::Date(_) => Form::Date,
+            Kind::Image(spec) => Form::Image(spec.size),
+            Kind::Days => Form::Day,
+            Kind::Timestamp(_) => Form::Date,
+            Kind::Duration(_) => Form::Number,
+        }
+    }
+
+    fn whole(self, number: i64, unsigned: u64) -> f64 {
+        match self {
+            Kind::Unsigned => unsigned as f64,
+            Kind::Number(divisor) | Kind::Date(divisor) => number as f64 / divisor,
+            Kind::Days => number as f64 * SECONDS_A_DAY,
+            Kind::Timestamp(ticks) | Kind::Duration(ticks) => seconds_of(number, ticks),
+            _ => number as f64,
+        }
+    }
+
+    /// A decimal or a short number in a few bytes, the highest first.
+    fn bytes(self, bytes: &[u8]) -> f64 {
+        match (self, bytes) {
+            (Kind::Half, [low, high]) => half::f16::from_le_bytes([*low, *high]).to_f64(),
+            (Kind::Number(divisor), _) => signed(bytes) / divisor,
+            _ => f64::NAN,
+        }
+    }
+}
+
+fn whole(column: &ColumnDescriptor) -> Kind {
+    const DAY: f64 = 1.0 / SECONDS_A_DAY;
+    match (column.logical_type_ref(), column.converted_type()) {
+        (Some(LogicalType::Date), _) | (None, ConvertedType::DATE) => Kind::Date(DAY),
+        (Some(LogicalType::Timestamp(timestamp)), _) => Kind::Date(ticks(&timestamp.unit) as f64),
+        (None, ConvertedType::TIMESTAMP_MILLIS) => Kind::Date(1e3),
+        (None, ConvertedType::TIMESTAMP_MICROS) => Kind::Date(1e6),
+        (Some(LogicalType::Integer(integer)), _) if !integer.is_signed => Kind::Unsigned,
+        (None, ConvertedType::UINT_32 | ConvertedType::UINT_64) => Kind::Unsigned,
+        _ => decimal(column).unwrap_or(Kind::Number(1.0)),
+    }
+}
+
+fn ticks(unit: &TimeUnit) -> i64 {
+    match unit {
+        TimeUnit::MILLIS => 1_000,
+        TimeUnit::MICROS => 1_000_000,
+        TimeUnit::NANOS => 1_000_000_000,
+    }
+}
+
+fn decimal(column: &ColumnDescriptor) -> Option<Kind> {
+    let decimal = matches!(column.logical_type_ref(), Some(LogicalType::Decimal(_)))
+        || column.converted_type() == ConvertedType::DECIMAL;
+    decimal.then(|| Kind::Number(10f64.powi(column.type_scale())))
+}
+
+/// A number in two's complement, the highest byte first.
+fn signed(mut bytes: &[u8]) -> f64 {
+    // Wide decimals start with copies of the sign.
+    while let ([0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..], 17..) = (bytes, bytes.len()) {
+        bytes = &bytes[1..];
+    }
+    let (high, low) = bytes.split_at(bytes.len().min(16));
+    let start = if high.first().is_some_and(|byte| *byte >= 0x80) { -1 } else { 0 };
+    let number = high.iter().fold(start, |number: i128, byte| (number << 8) | i128::from(*byte));
+    number as f64 * 256f64.powi(low.len() as i32)
+}
+
+fn moment(value: &Int96) -> f64 {
+    let [low, high, day] = *value.data() else { return f64::NAN };
+    let nanoseconds = (u64::from(high) << 32) | u64::from(low);
+    (f64::from(day) - JULIAN_1970) * SECONDS_A_DAY + nanoseconds as f64 / 1e9
+}
+
+/// Whether `column` has bytes of which the file does not say what they are.
+pub(crate) fn is_bytes(column: &ColumnDescriptor) -> bool {
+    column.physical_type() == Type::BYTE_ARRAY
+        && column.max_rep_level() == 0
+        && column.logical_type_ref().is_none()
+        && column.converted_type() == ConvertedType::NONE
+}
+
+/// What was read of a column.
+pub(crate) enum Read {
+    /// Its cells.
+    Cells(Cells),
+    /// Images that are still to be decoded; nothing where there is none.
+    Images(Vec<ByteArray>, ImageSpec),
+}
+
+/// An open column.
+pub(crate) struct Column {
+    kind: Kind,
+    reader: ColumnReader,
+    /// Says of each row whether it has a value.
+    levels: Vec<i16>,
+}
+
+impl Column {
+    pub(crate) fn new(kind: Kind, reader: ColumnReader) -> Self {
+        Self { kind, reader, levels: Vec::new() }
+    }
+
+    /// What is in the next `rows` rows; images only with `pixels`.
+    pub(crate) fn read(&mut self, rows: usize, pixels: bool) -> Result<Read, ParquetError> {
+        let (kind, levels) = (self.kind, &mut self.levels);
+        let numbers = match &mut self.reader {
+            ColumnReader::ByteArrayColumnReader(reader) if let Kind::Image(size) = kind => {
+                return match pixels {
+                    true => Ok(Read::Images(values(reader, rows, levels)?, size)),
+                    false => {
+                        reader.skip_records(rows)?;
+                        Ok(Read::Cells(Cells::Pixels(Vec::new())))
+                    }
+                };
+            }
+            ColumnReader::BoolColumnReader(reader) => {
+                numbers(reader, rows, levels, |value| f64::from(u8::from(*value)))
+            }
+            ColumnReader::Int32ColumnReader(reader) => numbers(reader, rows, levels, |value| {
+                kind.whole(i64::from(*value), u64::from(*value as u32))
+            }),
+            ColumnReader::Int64ColumnReader(reader) if kind == Kind::Unsigned => {
+                let whole = |value: &i64| i128::from(*value as u64);
+                return wholes(reader, rows, levels, whole).map(Read::Cells);
+            }
+            ColumnReader::Int64ColumnReader(reader) if kind == Kind::Number(1.0) => {
+                return wholes(reader, rows, levels, |value| i128::from(*value)).map(Read::Cells);
+            }
+            ColumnReader::Int64ColumnReader(reader) => {
+                numbers(reader, rows, levels, |value| kind.whole(*value, *value as u64))
+            }
+            ColumnReader::Int96ColumnReader(reader) => numbers(reader, rows, levels, moment),
+            ColumnReader::FloatColumnReader(reader) => {
+                numbers(reader, rows, levels, |value| f64::from(*value))
+            }
+            ColumnReader::DoubleColumnReader(reader) => {
+                numbers(reader, rows, levels, |value| *value)
+            }
+            ColumnReader::ByteArrayColumnReader(reader) if kind == Kind::Text => {
+                return texts(reader, rows, levels).map(Read::Cells);
+            }
+            ColumnReader::ByteArrayColumnReader(reader) => {
+                numbers(reader, rows, levels, |value| kind.bytes(value.data()))
+            }
+            ColumnReader::FixedLenByteArrayColumnReader(reader) => {
+                numbers(reader, rows, levels, |value| kind.bytes(value.data()))
+            }
+        };
+        numbers.map(|numbers| Read::Cells(Cells::Numbers(numbers)))
+    }
+}
+
+/// The values of the next `rows` rows, `None` where there is none.
+fn each<T: DataType>(
+    reader: &mut ColumnReaderImpl<T>,
+    rows: usize,
+    levels: &mut Vec<i16>,
+    mut take: impl FnMut(Option<&T::T>),
+) -> Result<(), ParquetError> {
+    let mut values = Vec::with_capacity(rows);
+    levels.clear();
+    let (read, found, _) = reader.read_records(rows, Some(levels), None, &mut values)?;
+    if read != rows {
+        return Err(ParquetError::General("a column is shorter than others".to_owned()));
+    }
+    if found == rows {
+        values.iter().for_each(|value| take(Some(value)));
+        return Ok(());
+    }
+    // Present values have the highest level, whatever is missing around them.
+    let present = levels.iter().copied().max().unwrap_or(0);
+    let mut values = values.iter();
+    for level in levels.iter() {
+        take(if found > 0 && *level == present { values.next() } else { None });
+    }
+    Ok(())
+}
+
+fn numbers<T: DataType>(
+    reader: &mut ColumnReaderImpl<T>,
+    rows: usize,
+    levels: &mut Vec<i16>,
+    number: impl Fn(&T::T) -> f64,
+) -> Result<Vec<f64>, ParquetError> {
+    let mut numbers = Vec::with_capacity(rows);
+    each(reader, rows, levels, |value| numbers.push(value.map_or(f64::NAN, &number)))?;
+    Ok(numbers)
+}
+
+fn wholes<T: DataType>(
+    reader: &mut ColumnReaderImpl<T>,
+    rows: usize,
+    levels: &mut Vec<i16>,
+    whole: impl Fn(&T::T) -> i128,
+) -> Result<Cells, ParquetError> {
+    let mut numbers = Vec::with_capacity(rows);
+    each(reader, rows, levels, |value| numbers.push(value.map(&whole)))?;
+    Ok(Cells::of_wholes(&numbers))
+}
+
+fn texts<T: DataType<T = ByteArray>>(
+    reader: &mut ColumnReaderImpl<T>,
+    rows: usize,
+    levels: &mut Vec<i16>,
+) -> Result<Cells, ParquetError> {
+    let mut texts = Texts::default();
+    each(reader, rows, levels, |value| {
+        texts.push(&value.map_or("".into(), |value| String::from_utf8_lossy(value.data())));
+    })?;
+    Ok(Cells::Texts(texts))
+}
+
+fn values(
+    reader: &mut ColumnReaderImpl<ByteArrayType>,
+    rows: usize,
+    levels: &mut Vec<i16>,
+) -> Result<Vec<ByteArray>, ParquetError> {
+    let mut values = Vec::with_capacity(rows);
+    each(reader, rows, levels, |value| {
+        values.push(value.cloned().unwrap_or_else(|| Vec::new().into()));
+    })?;
+    Ok(values)
+}

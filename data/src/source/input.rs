@@ -1,0 +1,122 @@
+//! Opens a data file, plain or packed, and says in plain words why it cannot.
+//! Never looks at what the bytes mean.
+
+use crate::error::DataError;
+use crate::source::data_file::DataFile;
+use crate::source::format::Format;
+use flate2::bufread::MultiGzDecoder;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, ErrorKind, Seek};
+
+const BUFFER_BYTES: usize = 1 << 16;
+
+/// How a file is packed, noticed by its first bytes, whatever its name says.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Packing {
+    Plain,
+    Gzip,
+    Zstd,
+}
+
+impl Packing {
+    /// RFC 1952, section 2.3.1; RFC 8878, section 3.1.1.
+    fn of(start: &[u8]) -> Self {
+        match start {
+            [0x1f, 0x8b, ..] => Packing::Gzip,
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => Packing::Zstd,
+            _ => Packing::Plain,
+        }
+    }
+}
+
+/// An open file, unpacked on the fly.
+pub(crate) struct Input {
+    /// How the file is packed: errors may stem from the decoder.
+    pub(crate) packing: Packing,
+    /// The bytes.
+    pub(crate) bytes: Box<dyn BufRead>,
+}
+
+impl Input {
+    /// Opens `file`.
+    ///
+    /// # Errors
+    /// Missing, not a file, not permitted, or any other refusal of the operating system.
+    pub(crate) fn open(file: &DataFile) -> Result<Self, DataError> {
+        let mut plain = BufReader::with_capacity(BUFFER_BYTES, open(file)?);
+        let start = plain.fill_buf().map_err(|error| refused(&file.name, error))?;
+        let packing = Packing::of(start);
+        let bytes: Box<dyn BufRead> = match packing {
+            Packing::Plain => Box::new(plain),
+            Packing::Gzip => {
+                Box::new(BufReader::with_capacity(BUFFER_BYTES, MultiGzDecoder::new(plain)))
+            }
+            Packing::Zstd => {
+                let decoder = zstd::Decoder::with_buffer(plain);
+                let decoder = decoder.map_err(|error| refused(&file.name, error))?;
+                Box::new(BufReader::with_capacity(BUFFER_BYTES, decoder))
+            }
+        };
+        Ok(Self { packing, bytes })
+    }
+}
+
+/// Opens `file` as it lies on the disk.
+pub(crate) fn open(file: &DataFile) -> Result<File, DataError> {
+    // Asked before it is opened: opening a pipe waits for somebody to write.
+    let kind = file.path.metadata().map_err(|error| refused(&file.name, error))?.file_type();
+    if !kind.is_file() {
+        let kind = if kind.is_dir() { "a folder" } else { "a pipe or a device" };
+        return Err(DataError::NotAFile { path: file.name.to_string(), kind });
+    }
+    File::open(file.content_path()).map_err(|error| refused(&file.name, error))
+}
+
+/// Opens `file` to be read in any order: if it is packed, a temporary file with what is in it.
+pub(crate) fn open_in_any_order(file: &DataFile) -> Result<File, DataError> {
+    let Input { packing, mut bytes } = Input::open(file)?;
+    if packing == Packing::Plain {
+        return open(file);
+    }
+    let mut unpack = || {
+        let mut unpacked = tempfile::tempfile()?;
+        io::copy(&mut bytes, &mut unpacked)?;
+        unpacked.rewind()?;
+        Ok(unpacked)
+    };
+    unpack().map_err(|error| read_error(&file.name, packing, error))
+}
+
+/// What is wrong with a file that breaks off or contradicts itself, unless the disk has failed.
+pub(crate) fn damaged(path: &str, format: Format, source: io::Error) -> DataError {
+    let path = path.to_owned();
+    if source.raw_os_error().is_some() {
+        return DataError::Read { path, source };
+    }
+    let reason = match source.kind() {
+        ErrorKind::UnexpectedEof => "it ends too early".to_owned(),
+        _ => source.to_string(),
+    };
+    DataError::Damaged { path, format, reason }
+}
+
+/// Tells the disk's errors, which carry a number of the operating system, from the decoder's.
+pub(crate) fn read_error(path: &str, packing: Packing, source: io::Error) -> DataError {
+    let path = path.to_owned();
+    match packing {
+        _ if source.raw_os_error().is_some() => DataError::Read { path, source },
+        Packing::Plain => DataError::Read { path, source },
+        Packing::Gzip => DataError::Packed { path, packing: "gzip", source },
+        Packing::Zstd => DataError::Packed { path, packing: "zstd", source },
+    }
+}
+
+/// What the operating system says about a path that it does not open.
+pub(crate) fn refused(path: &str, source: io::Error) -> DataError {
+    let path = path.to_owned();
+    match source.kind() {
+        ErrorKind::NotFound => DataError::Missing { path },
+        ErrorKind::PermissionDenied => DataError::Denied { path },
+        _ => DataError::Read { path, source },
+    }
+}

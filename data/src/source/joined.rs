@@ -1,0 +1,127 @@
+//! The rows of several files one after the other, with the columns in the order of the first.
+
+use crate::error::DataError;
+use crate::readers::images::decode_images::add_all;
+use crate::rows::{Cells, Chunk, ColumnHead, Form, Rows};
+use crate::source::files::Files;
+use std::collections::{HashMap, HashSet};
+
+/// Opens one file at a time.
+pub(crate) struct Joined {
+    files: Files,
+    pixels: bool,
+    heads: Vec<ColumnHead>,
+    /// The open file, and where it has each column.
+    open: Box<dyn Rows>,
+    order: Vec<usize>,
+    /// How many files were opened.
+    opened: usize,
+    any: bool,
+}
+
+impl Joined {
+    /// Opens the first of `files`.
+    pub(crate) fn open(files: Files, pixels: bool) -> Result<Self, DataError> {
+        let open = files.open_one(0, pixels)?;
+        let heads = open.heads().to_vec();
+        let order = (0..heads.len()).collect();
+        Ok(Self { files, pixels, heads, open, order, opened: 1, any: false })
+    }
+
+    fn open_next(&mut self) -> Result<bool, DataError> {
+        let (first, next) = (&self.files.all()[0], self.files.all().get(self.opened));
+        let Some(next) = next else { return Ok(false) };
+        self.open = self.files.open_one(self.opened, self.pixels)?;
+        self.order = order(&self.heads, self.open.heads(), &first.name, &next.name)?;
+        self.opened += 1;
+        Ok(true)
+    }
+
+    fn in_order(&self, mut chunk: Chunk) -> Chunk {
+        let take = |place: &usize| {
+            std::mem::replace(&mut chunk.columns[*place], Cells::Numbers(Vec::new()))
+        };
+        chunk.columns = self.order.iter().map(take).collect();
+        chunk
+    }
+}
+
+impl Rows for Joined {
+    fn heads(&self) -> &[ColumnHead] {
+        &self.heads
+    }
+
+    /// Broken images are told all at once, whichever file they are in.
+    fn next(&mut self) -> Result<Option<Chunk>, DataError> {
+        match self.next_chunk() {
+            Err(DataError::NoImages { path, mut images }) => {
+                loop {
+                    match self.next_chunk() {
+                        Ok(Some(_)) => {}
+                        Err(DataError::NoImages { images: more, .. }) => add_all(&mut images, more),
+                        _ => break,
+                    }
+                }
+                Err(DataError::NoImages { path, images })
+            }
+            result => result,
+        }
+    }
+}
+
+impl Joined {
+    fn next_chunk(&mut self) -> Result<Option<Chunk>, DataError> {
+        loop {
+            if let Some(chunk) = self.open.next()? {
+                self.any = true;
+                return Ok(Some(self.in_order(chunk)));
+            }
+            if !self.open_next()? {
+                break;
+            }
+        }
+        if !self.any {
+            let path = self.files.all()[0].name.to_string();
+            let found = "has columns and no row";
+            return Err(DataError::NoRows { path, found, expected: "at least one row" });
+        }
+        Ok(None)
+    }
+}
+
+/// Where `others`, the columns of the file `path`, have each of `heads`.
+///
+/// # Errors
+/// [`DataError::Different`], with a column that only one of them has.
+pub(crate) fn order(
+    heads: &[ColumnHead],
+    others: &[ColumnHead],
+    first: &str,
+    path: &str,
+) -> Result<Vec<usize>, DataError> {
+    let different = |difference: String| DataError::Different {
+        path: path.to_owned(),
+        difference,
+        other: first.to_owned(),
+    };
+    if others.len() == 1 && heads.len() > 1 {
+        return Err(different("has one column, or another delimiter than".to_owned()));
+    }
+    let places: HashMap<&str, usize> =
+        others.iter().enumerate().map(|(place, head)| (head.name.as_str(), place)).collect();
+    let place = |head: &ColumnHead| {
+        let place = places.get(head.name.as_str()).copied();
+        let place = place.ok_or_else(|| different(format!("has no column {:?} as", head.name)))?;
+        let is_date = |form| matches!(form, Form::Date | Form::Day);
+        match others[place].form == head.form || is_date(others[place].form) && is_date(head.form) {
+            true => Ok(place),
+            false => Err(different(format!("has another type of column {:?} than", head.name))),
+        }
+    };
+    let order = heads.iter().map(place).collect::<Result<Vec<usize>, DataError>>()?;
+    let known: HashSet<&str> = heads.iter().map(|head| &*head.name).collect();
+    match others.iter().find(|other| !known.contains(&*other.name)) {
+        Some(other) => Err(different(format!("has a column {:?}, unlike", other.name))),
+        _ => Ok(order),
+    }
+}

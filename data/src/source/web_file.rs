@@ -1,0 +1,194 @@
+//! Files in the web, each kept in the user's cache folder. A server is asked once in every process
+//! whether its file has changed. A download that breaks off goes on where it stopped, also in a
+//! later process.
+
+use crate::error::DataError;
+use crate::source::data_file::DataFile;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use wallaby_http::{Payload, Request, Response, header, redacted};
+
+/// How often a download may break off without a byte received.
+const TRIES: u32 = 2;
+
+/// The URLs that this process has requested, and why a cached copy stands in for one.
+static ASKED: Mutex<BTreeMap<String, Option<String>>> = Mutex::new(BTreeMap::new());
+
+/// Whether a path is an address in the web or in an object store.
+pub(crate) fn is_address(path: &str) -> bool {
+    ["https://", "http://", S3].iter().any(|start| path.starts_with(start))
+}
+
+const S3: &str = "s3://";
+
+/// The address at which a server can be asked for a file: for `s3://`, one with a signature.
+fn signed(address: &str) -> io::Result<String> {
+    match address.strip_prefix(S3) {
+        #[cfg(feature = "s3")]
+        Some(path) => crate::source::s3::signed(path),
+        #[cfg(not(feature = "s3"))]
+        Some(_) => Err(io::Error::other("this program was built without the feature s3")),
+        None => Ok(address.to_owned()),
+    }
+}
+
+/// The file at `address`, which may end in the part of a NumPy file: `#test`.
+pub(crate) fn fetch(address: &str) -> Result<DataFile, DataError> {
+    let (address, part) = match address.split_once('#') {
+        Some((address, part)) => (address, Some(part.into())),
+        None => (address, None),
+    };
+    let failed = |error: io::Error| DataError::Download {
+        address: redacted(address),
+        reason: error.to_string(),
+    };
+    let mut asked = ASKED.lock().unwrap_or_else(PoisonError::into_inner);
+    let cached = Cached::of(address, &cache_folder()).map_err(failed)?;
+    if !(asked.contains_key(address) && cached.whole.is_file()) {
+        let stale = cached.renew(&signed(address).map_err(failed)?).map_err(failed)?;
+        asked.insert(address.to_owned(), stale);
+    }
+    let name = redacted(address);
+    let warning = |why| {
+        format!(
+            "{name} cannot be downloaded ({why}); a cached copy is read, which may be out of date"
+        )
+    };
+    let warnings = asked[address].iter().map(warning).collect();
+    Ok(DataFile { part, warnings, ..DataFile::named(&name, cached.whole) })
+}
+
+/// Where programs keep what they can fetch again.
+fn cache_folder() -> PathBuf {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let home = if cfg!(target_os = "macos") { "Library/Caches" } else { ".cache" };
+    let folder = variable("XDG_CACHE_HOME")
+        .or_else(|| variable("LOCALAPPDATA"))
+        .map(PathBuf::from)
+        .or_else(|| variable("HOME").map(|folder| Path::new(&folder).join(home)));
+    folder.unwrap_or_else(std::env::temp_dir).join("wallaby")
+}
+
+/// A file of the cache. Beside it stands by which mark its server knows this state of the file.
+pub(crate) struct Cached {
+    pub(crate) whole: PathBuf,
+    partial: PathBuf,
+}
+
+impl Cached {
+    /// The place of `address` in `folder`, which is made.
+    pub(crate) fn of(address: &str, folder: &Path) -> io::Result<Self> {
+        fs::create_dir_all(folder)?;
+        let hash = blake3::hash(address.as_bytes()).to_hex();
+        let public = redacted(address);
+        let name = public.rsplit('/').next().unwrap_or_default();
+        let allowed = |letter: char| if letter.is_alphanumeric() { letter } else { '-' };
+        let name = name.split('.').map(|word| word.chars().map(allowed).collect::<String>());
+        let name: String = name.collect::<Vec<_>>().join(".").chars().take(100).collect();
+        let whole = folder.join(format!("{}-{name}", &hash[..16]));
+        Ok(Self { partial: beside(&whole, "part"), whole })
+    }
+
+    /// Downloads the file unless it is unchanged. If that fails and an earlier copy stands in,
+    /// returns the reason.
+    pub(crate) fn renew(&self, address: &str) -> io::Result<Option<String>> {
+        let lock = File::create(beside(&self.whole, "lock"))?;
+        lock.lock()?;
+        let (mut tries, mut furthest) = (0, length(&self.partial));
+        loop {
+            let response = match self.request(address) {
+                Ok(response) => response,
+                Err(error) if error.kind() == ErrorKind::NotFound => return Err(error),
+                // With a partial download, the copy is known to be out of date.
+                Err(error) if self.whole.is_file() && length(&self.partial) == 0 => {
+                    return Ok(Some(error.to_string()));
+                }
+                Err(error) => return Err(error),
+            };
+            match self.receive(response) {
+                Ok(()) => return Ok(None),
+                Err(_) if length(&self.partial) > furthest => {
+                    (tries, furthest) = (0, length(&self.partial));
+                }
+                Err(error) if tries == TRIES => return Err(error),
+                Err(_) => tries += 1,
+            }
+        }
+    }
+
+    /// Requests the file, its missing end, or whether it has changed.
+    fn request(&self, url: &str) -> io::Result<Response> {
+        let mark = |path: &Path| {
+            fs::read_to_string(beside(path, "mark")).ok().filter(|mark| !mark.is_empty())
+        };
+        let have = length(&self.partial);
+        let mut headers = Vec::new();
+        if let (1.., Some(mark)) = (have, mark(&self.partial)) {
+            headers.push(("range", format!("bytes={have}-")));
+            headers.push(("if-range", mark));
+        } else if let (true, Some(mark)) = (self.whole.is_file(), mark(&self.whole)) {
+            let is_date = !mark.ends_with('"');
+            headers.push((if is_date { "if-modified-since" } else { "if-none-match" }, mark));
+        }
+        let request = Request { method: "GET", url, headers: &headers, payload: Payload::Empty };
+        let response = request.send().map_err(io::Error::other)?;
+        match response.status().as_u16() {
+            200 | 206 | 304 | 416 => Ok(response),
+            404 | 410 => Err(io::Error::new(ErrorKind::NotFound, "there is no such file")),
+            _ => Err(io::Error::other(format!("HTTP {}", response.status()))),
+        }
+    }
+
+    fn receive(&self, answer: Response) -> io::Result<()> {
+        let have = length(&self.partial);
+        let range = format!("bytes {have}-");
+        let start = match answer.status().as_u16() {
+            200 => 0,
+            304 => return Ok(()),
+            206 if header(&answer, "content-range").is_some_and(|it| it.starts_with(&range)) => {
+                have
+            }
+            _ => {
+                fs::remove_file(&self.partial)?;
+                return Err(io::Error::other("the server sends another part than asked for"));
+            }
+        };
+        let mark = header(&answer, "etag").or(header(&answer, "last-modified"));
+        fs::write(beside(&self.partial, "mark"), mark.unwrap_or_default())?;
+        let expected = header(&answer, "content-length").and_then(|length| length.parse().ok());
+        self.save(start, expected, &mut answer.into_body().into_reader())
+    }
+
+    /// Writes what the server sends from the byte `start` on.
+    fn save(&self, start: u64, expected: Option<u64>, bytes: &mut dyn Read) -> io::Result<()> {
+        let mut partial =
+            File::options().create(true).write(true).truncate(false).open(&self.partial)?;
+        partial.set_len(start)?;
+        partial.seek(SeekFrom::Start(start))?;
+        let received = io::copy(bytes, &mut partial)?;
+        if expected.is_some_and(|expected| expected != received) {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        // In this order, a file never has the mark of a newer one.
+        fs::rename(&self.partial, &self.whole)?;
+        fs::rename(beside(&self.partial, "mark"), beside(&self.whole, "mark"))
+    }
+}
+
+fn beside(path: &Path, end: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".");
+    name.push(end);
+    name.into()
+}
+
+fn length(path: &Path) -> u64 {
+    path.metadata().map_or(0, |metadata| metadata.len())
+}
+
+#[cfg(test)]
+#[path = "web_file_tests.rs"]
+mod tests;
