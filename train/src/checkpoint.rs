@@ -2,7 +2,10 @@
 //! sealed by a digest. Equal states give equal bytes: names are sorted, and all else stands in one
 //! metadata key. Decides nothing about models; it checks names and shapes it is given.
 
-use crate::weights::{Shapes, Tensors};
+pub(crate) mod export;
+pub(crate) mod restore;
+
+use crate::networks::weights::{Shapes, Tensors};
 use burn::tensor::TensorData;
 use safetensors::tensor::{Dtype, SafeTensors, TensorView};
 use serde::{Deserialize, Serialize};

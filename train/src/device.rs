@@ -2,7 +2,10 @@
 //! A device that is not built in, not there, or only pretended by software is an error here and
 //! never a panic later.
 
-use crate::card::HeldRows;
+pub mod canary;
+pub(crate) mod card;
+
+use crate::device::card::HeldRows;
 use std::fmt;
 use std::sync::Arc;
 use thiserror::Error;

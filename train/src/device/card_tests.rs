@@ -1,6 +1,7 @@
 //! Families on a graphics card, beside the processor. Software that behaves like a card will do.
 
-use crate::{Device, DeviceKind, Devices, Registry, canary, conformance, synthetic, testing};
+use crate::canary;
+use crate::{Device, DeviceKind, Devices, Registry, conformance, synthetic, testing};
 use std::io::Write;
 use wallaby_core::value::Value;
 use wallaby_data::ImageSize;

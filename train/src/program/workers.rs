@@ -2,9 +2,11 @@
 //! in any language. Both are trained partition by partition like any other model.
 
 use super::{FOLDER, PLACE, with_job};
+use crate::UnitError;
 use crate::family::{Family, Metrics, Trained, Unit};
+use crate::optimization::loss;
 use crate::settings::Settings;
-use crate::{UnitError, loss, metrics};
+use crate::units::metrics;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

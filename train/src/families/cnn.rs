@@ -1,0 +1,196 @@
+//! Convolutional networks for images, the family `cnn`: blocks of a convolution and a pooling that
+//! halves the image, and after them a perceptron, which is given all other inputs too.
+
+use crate::families::mlp::{Perceptron, widths};
+use crate::kernels::image_ops::{self, Then};
+use crate::settings::Settings;
+use crate::units::augmentation::Augmentation;
+use crate::{Activation, Architecture, Batch, Initial, Mlp, Mode, Network, UnitError};
+use burn::module::Module;
+use burn::nn::conv::{Conv2d, Conv2dConfig};
+use burn::nn::pool::AvgPool2dConfig;
+use burn::nn::{BatchNorm, BatchNormConfig, PaddingConfig2d};
+use burn::tensor::{Device, Tensor};
+use wallaby_core::parameter::{Accepts, Parameter};
+use wallaby_core::space::Domain;
+use wallaby_core::value::Config;
+use wallaby_data::{Inputs, Problem};
+
+/// Blocks that are worth a try on small images.
+const BLOCKS: &[&[i64]] = &[&[16, 32], &[32, 64], &[32, 64, 128]];
+
+const CHANNELS: &str = "Output channels of each block; a block halves the height and width.";
+const KERNEL: &str = "Convolution kernel size.";
+const NORM: &str = "Apply batch normalisation after each convolution.";
+const POOLING: &str = "Type of 2 × 2 pooling.";
+
+/// The architecture of the family `cnn`.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Cnn;
+
+/// A convolutional network.
+#[derive(Debug, Module)]
+pub struct Convolutional {
+    blocks: Vec<Block>,
+    head: Perceptron,
+    #[module(skip)]
+    augmentation: Augmentation,
+}
+
+/// A convolution, and what follows it.
+#[derive(Debug, Module)]
+pub(crate) struct Block {
+    convolution: Conv2d,
+    norm: Option<BatchNorm>,
+    #[module(skip)]
+    activation: Activation,
+    #[module(skip)]
+    takes_greatest: bool,
+}
+
+impl Architecture for Cnn {
+    type Network = Convolutional;
+
+    fn name(&self) -> &'static str {
+        "cnn"
+    }
+
+    fn about(&self) -> &'static str {
+        "convolutional network, for images"
+    }
+
+    fn parameters(&self) -> Vec<Parameter> {
+        let blocks = Domain::Choice(BLOCKS.iter().copied().map(widths).collect());
+        let channels = Accepts::Ints { low: 1, high: 4096, length: 12 };
+        let kernel = Accepts::Int { low: 1, high: 31 };
+        let pooling = Accepts::Words(vec!["max", "mean"]);
+        let mut parameters = Mlp.parameters();
+        parameters.extend([
+            Parameter::new("channels", channels, widths(&[32, 64]), CHANNELS)
+                .searched(blocks)
+                .shaping(),
+            Parameter::new("kernel", kernel, 3, KERNEL).shaping(),
+            Parameter::new("batch_norm", Accepts::Bool, false, NORM).shaping(),
+            Parameter::new("pooling", pooling, "max", POOLING),
+        ]);
+        parameters.extend(Augmentation::parameters());
+        parameters
+    }
+
+    fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
+        let settings = Settings(config);
+        let (_, mut height, mut width) = image_of(&problem.inputs, self.name()).ok()?;
+        // Where the pooling is part of the convolution, nothing has the size from before it.
+        let is_one = !settings.flag("batch_norm").ok()? && settings.word("pooling").ok()? == "max";
+        let values = settings.counts("channels").ok()?.into_iter().map(|channels| {
+            let before = if is_one { 0 } else { height * width };
+            (height, width) = (halved(height), halved(width));
+            channels * (before + height * width)
+        });
+        Some(values.sum())
+    }
+
+    fn build(
+        &self,
+        config: &Config,
+        problem: &Problem,
+        device: &Device,
+    ) -> Result<Convolutional, UnitError> {
+        let settings = Settings(config);
+        let (mut channels, mut height, mut width) = image_of(&problem.inputs, self.name())?;
+        let kernel = [settings.count("kernel")?; 2];
+        let (has_norm, activation) = (settings.flag("batch_norm")?, settings.activation()?);
+        let takes_greatest = settings.word("pooling")? == "max";
+        let mut block = |out: usize| {
+            let convolution =
+                Conv2dConfig::new([channels, out], kernel).with_padding(PaddingConfig2d::Same);
+            (channels, height, width) = (out, halved(height), halved(width));
+            Block {
+                convolution: convolution.with_bias(!has_norm).init(device),
+                norm: has_norm.then(|| BatchNormConfig::new(out).init(device)),
+                activation,
+                takes_greatest,
+            }
+        };
+        let blocks = settings.counts("channels")?.into_iter().map(&mut block).collect();
+        let features = channels * height * width;
+        let others = Inputs { image: None, ..problem.inputs.clone() };
+        let head = Perceptron::read(config, &others, features, problem.outputs(), device)?;
+        Ok(Convolutional { blocks, head, augmentation: Augmentation::read(settings)? })
+    }
+}
+
+/// Channels, height and width of the images of a problem; all steps of an example are channels.
+pub(crate) fn image_of(
+    inputs: &Inputs,
+    family: &'static str,
+) -> Result<(usize, usize, usize), UnitError> {
+    let Some(image) = inputs.image else {
+        let reason = "needs images, and this data has none".to_owned();
+        return Err(UnitError::UnfitInputs { family, reason });
+    };
+    let channels = image.size.channels as usize * inputs.steps.max(1) as usize;
+    Ok((channels, image.size.height as usize, image.size.width as usize))
+}
+
+/// What is left of a length after a block: a single pixel stays.
+fn halved(length: usize) -> usize {
+    (length / 2).max(1)
+}
+
+impl Block {
+    /// `[channels, examples, height, width]`.
+    fn forward(&self, images: Tensor<4>) -> Tensor<4> {
+        let then = match self.norm {
+            None if self.takes_greatest => Then::Greatest,
+            _ => Then::Nothing,
+        };
+        // Before the rest, which then has a quarter to do.
+        let mut images = image_ops::convolve(&self.convolution, images, then);
+        if let Some(norm) = &self.norm {
+            images = image_ops::normalize(norm, images);
+        }
+        if !self.takes_greatest {
+            let [_, _, height, width] = images.dims();
+            images = AvgPool2dConfig::new([height.min(2), width.min(2)]).init().forward(images);
+        } else if then == Then::Nothing {
+            images = image_ops::greatest(images);
+        }
+        self.activation.forward(image_ops::add_bias(&self.convolution, images))
+    }
+}
+
+impl Network for Convolutional {
+    fn forward(&self, mut batch: Batch, mode: &mut Mode) -> Tensor<2> {
+        let images = self.augmentation.take_from(&mut batch, mode);
+        let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
+        self.head.join(images.swap_dims(0, 1).flatten(1, 3), batch, mode)
+    }
+
+    fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
+        self.head.initial_below(path, shape, built)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{bars, trained};
+    use crate::{Neural, synthetic};
+
+    #[test]
+    fn it_finds_a_pattern_wherever_it_lies() {
+        let (problem, whole) = bars(1, 400);
+        let given = [("channels", widths(&[8])), ("hidden", widths(&[16]))];
+        let metrics = trained(&Neural(Cnn), &given, &problem, &whole, 15);
+        assert!(metrics["accuracy"] > 0.98, "{metrics:?}");
+    }
+
+    #[test]
+    fn a_table_without_images_is_refused() {
+        let (problem, _) = synthetic::classification(1, 4, 3, 2);
+        let config = wallaby_core::parameter::complete(&Cnn.parameters(), &Config::new());
+        let refused = Cnn.build(&config, &problem, &Device::flex()).unwrap_err().to_string();
+        assert_eq!(refused, "family cnn needs images, and this data has none");
+    }
+}

@@ -1,0 +1,60 @@
+//! The linear model, the family `linear`: logistic regression for classes, linear regression for
+//! values. What a simple model reaches tells what a larger one is worth.
+
+use crate::families::mlp::Perceptron;
+use crate::optimization::recipe::Recipe;
+use crate::{Architecture, InputLayer, UnitError};
+use burn::tensor::Device;
+use wallaby_core::parameter::Parameter;
+use wallaby_core::space::{Domain, Scale};
+use wallaby_core::value::Config;
+use wallaby_data::Problem;
+
+/// The architecture of the family `linear`.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Linear;
+
+impl Architecture for Linear {
+    type Network = Perceptron;
+
+    fn name(&self) -> &'static str {
+        "linear"
+    }
+
+    fn about(&self) -> &'static str {
+        "logistic or linear regression, for any data"
+    }
+
+    fn parameters(&self) -> Vec<Parameter> {
+        // There is nothing that large steps could spoil.
+        let rates = Domain::Float { low: 1e-3, high: 0.1, scale: Scale::Log, points: Some(5) };
+        let rate = Recipe::parameters().into_iter().find(|it| it.name == "learning_rate");
+        rate.map(|rate| rate.searched(rates)).into_iter().collect()
+    }
+
+    fn build(
+        &self,
+        _: &Config,
+        problem: &Problem,
+        device: &Device,
+    ) -> Result<Perceptron, UnitError> {
+        // With a number for each output, a category can speak for each of them on its own.
+        let inputs = InputLayer::new(&problem.inputs, problem.outputs(), device);
+        let widths = [inputs.width(), problem.outputs()];
+        Ok(Perceptron::new(inputs, &widths, device))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::trained;
+    use crate::{Neural, synthetic};
+
+    #[test]
+    fn it_learns_what_a_category_alone_decides() {
+        let (problem, whole) = synthetic::categories(1, 300, 1);
+        let metrics = trained(&Neural(Linear), &[], &problem, &whole, 60);
+        assert_eq!(metrics["accuracy"], 1.0, "{metrics:?}");
+    }
+}

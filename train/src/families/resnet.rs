@@ -1,0 +1,181 @@
+//! Residual networks for images, the family `resnet`: three stages of blocks that add to what they
+//! are given, each stage with half the height and width and twice the channels of the one before.
+//!
+//! Source: He et al., Deep Residual Learning for Image Recognition (2015), section 4.2.
+
+use crate::families::cnn::image_of;
+use crate::families::mlp::Perceptron;
+use crate::kernels::image_ops::{self, Then};
+use crate::settings::Settings;
+use crate::units::augmentation::Augmentation;
+use crate::{Architecture, Batch, Initial, Mlp, Mode, Network, UnitError};
+use burn::module::Module;
+use burn::nn::conv::{Conv2d, Conv2dConfig};
+use burn::nn::{BatchNorm, BatchNormConfig, PaddingConfig2d};
+use burn::tensor::activation::relu;
+use burn::tensor::{Device, Tensor};
+use wallaby_core::parameter::{Accepts, Parameter};
+use wallaby_core::space::Domain;
+use wallaby_core::value::{Config, Value};
+use wallaby_data::{Inputs, Problem};
+
+const STAGES: usize = 3;
+
+const DEPTH: &str = "Residual blocks in each of the three stages; a block has two convolutions.";
+const WIDTH: &str = "Channels of the first stage; each later stage doubles them.";
+
+/// The architecture of the family `resnet`.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Resnet;
+
+/// A residual network.
+#[derive(Debug, Module)]
+pub struct Residual {
+    entry: Convolution,
+    blocks: Vec<Block>,
+    head: Perceptron,
+    #[module(skip)]
+    augmentation: Augmentation,
+}
+
+/// Two convolutions, whose result is added to what went in.
+#[derive(Debug, Module)]
+pub(crate) struct Block {
+    first: Convolution,
+    second: Convolution,
+    /// Brings what went in to the shape of what comes out, where that is another one.
+    shortcut: Option<Convolution>,
+}
+
+/// A convolution with its normalisation.
+#[derive(Debug, Module)]
+pub(crate) struct Convolution {
+    convolution: Conv2d,
+    norm: BatchNorm,
+}
+
+impl Architecture for Resnet {
+    type Network = Residual;
+
+    fn name(&self) -> &'static str {
+        "resnet"
+    }
+
+    fn about(&self) -> &'static str {
+        "residual network, for images"
+    }
+
+    fn parameters(&self) -> Vec<Parameter> {
+        let one_of = |values: [i64; 3]| Domain::of(values.map(Value::Int).into());
+        let depth = Accepts::Int { low: 1, high: 64 };
+        let width = Accepts::Int { low: 1, high: 1024 };
+        let mut parameters = Mlp.parameters();
+        parameters.extend([
+            Parameter::new("depth", depth, 1, DEPTH).searched(one_of([1, 2, 3])).shaping(),
+            Parameter::new("width", width, 16, WIDTH).searched(one_of([8, 16, 32])).shaping(),
+        ]);
+        parameters.extend(Augmentation::parameters());
+        parameters
+    }
+
+    fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
+        let settings = Settings(config);
+        let (_, height, width) = image_of(&problem.inputs, self.name()).ok()?;
+        let (depth, channels) = (settings.count("depth").ok()?, settings.count("width").ok()?);
+        // Each stage has twice the channels of the one before, and a quarter of its pixels.
+        let of_stage =
+            |stage| (2 * depth + 1) * (channels * height * width).div_ceil(1usize << stage);
+        Some((0..STAGES).map(of_stage).sum())
+    }
+
+    fn build(
+        &self,
+        config: &Config,
+        problem: &Problem,
+        device: &Device,
+    ) -> Result<Residual, UnitError> {
+        let settings = Settings(config);
+        let (channels, _, _) = image_of(&problem.inputs, self.name())?;
+        let (depth, width) = (settings.count("depth")?, settings.count("width")?);
+        let entry = Convolution::new([channels, width], 3, 1, device);
+        let mut before = width;
+        let blocks = (0..STAGES * depth).map(|at| {
+            let after = width << (at / depth);
+            let block = Block::new([before, after], device);
+            before = after;
+            block
+        });
+        let blocks = blocks.collect();
+        let others = Inputs { image: None, ..problem.inputs.clone() };
+        let head = Perceptron::read(config, &others, before, problem.outputs(), device)?;
+        Ok(Residual { entry, blocks, head, augmentation: Augmentation::read(settings)? })
+    }
+}
+
+impl Convolution {
+    fn new(channels: [usize; 2], kernel: usize, stride: usize, device: &Device) -> Self {
+        // What keeps the size of an image at a stride of 1.
+        let edge = kernel / 2;
+        let convolution = Conv2dConfig::new(channels, [kernel; 2])
+            .with_stride([stride; 2])
+            .with_padding(PaddingConfig2d::Explicit(edge, edge, edge, edge))
+            .with_bias(false);
+        let norm = BatchNormConfig::new(channels[1]);
+        Self { convolution: convolution.init(device), norm: norm.init(device) }
+    }
+
+    fn forward(&self, image: Tensor<4>) -> Tensor<4> {
+        let image = image_ops::convolve(&self.convolution, image, Then::Nothing);
+        image_ops::normalize(&self.norm, image)
+    }
+}
+
+impl Block {
+    fn new(channels: [usize; 2], device: &Device) -> Self {
+        let [before, after] = channels;
+        let stride = if before == after { 1 } else { 2 };
+        Self {
+            first: Convolution::new(channels, 3, stride, device),
+            second: Convolution::new([after, after], 3, 1, device),
+            shortcut: (before != after).then(|| Convolution::new(channels, 1, stride, device)),
+        }
+    }
+
+    fn forward(&self, image: Tensor<4>) -> Tensor<4> {
+        let added = self.second.forward(relu(self.first.forward(image.clone())));
+        let kept = match &self.shortcut {
+            Some(shortcut) => shortcut.forward(image),
+            None => image,
+        };
+        relu(kept + added)
+    }
+}
+
+impl Network for Residual {
+    fn forward(&self, mut batch: Batch, mode: &mut Mode) -> Tensor<2> {
+        let images = self.augmentation.take_from(&mut batch, mode);
+        let images = relu(self.entry.forward(images));
+        let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
+        let [channels, examples, _, _] = images.dims();
+        let means = images.flatten::<3>(2, 3).mean_dim(2).reshape([channels, examples]);
+        self.head.join(means.swap_dims(0, 1), batch, mode)
+    }
+
+    fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
+        self.head.initial_below(path, shape, built)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Neural;
+    use crate::testing::{bars, trained};
+
+    #[test]
+    fn it_finds_a_pattern_wherever_it_lies() {
+        let (problem, whole) = bars(1, 300);
+        let metrics = trained(&Neural(Resnet), &[("width", 4.into())], &problem, &whole, 12);
+        assert!(metrics["accuracy"] > 0.98, "{metrics:?}");
+    }
+}

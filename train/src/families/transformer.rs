@@ -1,0 +1,177 @@
+//! Small transformers for sequences, the family `transformer`: every step looks at all others, and the
+//! answer comes from the mean of the steps.
+//!
+//! Source: Vaswani et al., Attention Is All You Need (2017), section 3, the encoder, with
+//! normalisation before each part as in Xiong et al., On Layer Normalization in the Transformer
+//! Architecture (2020), section 3.
+
+use crate::families::mlp::Perceptron;
+use crate::families::sequence::{self, steps_of};
+use crate::settings::Settings;
+use crate::{Activation, Architecture, Batch, Initial, InputLayer, Mode, Network, UnitError};
+use burn::module::Module;
+use burn::nn::attention::{MhaInput, MultiHeadAttention, MultiHeadAttentionConfig};
+use burn::nn::{Embedding, EmbeddingConfig, LayerNorm, LayerNormConfig, Linear, LinearConfig};
+use burn::tensor::{Device, Tensor};
+use wallaby_core::parameter::{Accepts, Parameter};
+use wallaby_core::value::Config;
+use wallaby_data::{Inputs, Problem};
+
+const HEADS: &str = "Number of attention heads; must divide `units`.";
+
+/// How many times as wide as a step the layer in the middle of each block is.
+const WIDENING: usize = 4;
+
+/// The architecture of the family `transformer`.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Transformer;
+
+/// An encoder with its answer.
+#[derive(Debug, Module)]
+pub struct Encoder {
+    inputs: InputLayer,
+    entry: Linear,
+    /// What a step is told of its place.
+    places: Embedding,
+    blocks: Vec<Block>,
+    norm: LayerNorm,
+    head: Perceptron,
+    #[module(skip)]
+    dropout: f64,
+}
+
+/// A look at all steps, then a thought about each of them.
+#[derive(Debug, Module)]
+pub(crate) struct Block {
+    before_look: LayerNorm,
+    look: MultiHeadAttention,
+    before_thought: LayerNorm,
+    wide: Linear,
+    narrow: Linear,
+    #[module(skip)]
+    activation: Activation,
+}
+
+impl Architecture for Transformer {
+    type Network = Encoder;
+
+    fn name(&self) -> &'static str {
+        "transformer"
+    }
+
+    fn about(&self) -> &'static str {
+        "small transformer, for sequences"
+    }
+
+    fn parameters(&self) -> Vec<Parameter> {
+        let mut parameters = sequence::parameters();
+        let heads = Accepts::Int { low: 1, high: 256 };
+        parameters.push(Parameter::new("heads", heads, 4, HEADS).shaping());
+        parameters
+    }
+
+    fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
+        let heads = Settings(config).count("heads").unwrap_or_default();
+        Some(sequence::values(config, problem, 8 + 2 * WIDENING, heads))
+    }
+
+    fn build(
+        &self,
+        config: &Config,
+        problem: &Problem,
+        device: &Device,
+    ) -> Result<Encoder, UnitError> {
+        let settings = Settings(config);
+        let steps = steps_of(&problem.inputs, self.name())?;
+        let (units, heads) = (settings.count("units")?, settings.count("heads")?);
+        if units % heads != 0 {
+            return Err(UnitError::BadConfig {
+                parameter: "heads".to_owned(),
+                found: heads.to_string(),
+                expected: format!("a number that divides units = {units}"),
+            });
+        }
+        let dropout = settings.number("dropout")?;
+        let step = Inputs { steps: 1, ..problem.inputs.clone() };
+        let inputs = InputLayer::new(&step, settings.count("embedding")?, device);
+        let linear = |from, to| LinearConfig::new(from, to).init(device);
+        let norm = || LayerNormConfig::new(units).init(device);
+        let activation = settings.activation()?;
+        let block = |_| Block {
+            before_look: norm(),
+            // Its own dropout would draw from a generator that all trainers share.
+            look: MultiHeadAttentionConfig::new(units, heads).with_dropout(0.0).init(device),
+            before_thought: norm(),
+            wide: linear(units, WIDENING * units),
+            narrow: linear(WIDENING * units, units),
+            activation,
+        };
+        Ok(Encoder {
+            entry: linear(inputs.width(), units),
+            places: EmbeddingConfig::new(steps, units).init(device),
+            blocks: (0..settings.count("layers")?).map(block).collect(),
+            norm: norm(),
+            head: Perceptron::read(config, &Inputs::default(), units, problem.outputs(), device)?,
+            inputs: inputs.with_dropout(dropout),
+            dropout,
+        })
+    }
+}
+
+impl Block {
+    fn forward(&self, steps: Tensor<3>, dropout: f64, mode: &mut Mode) -> Tensor<3> {
+        let seen = self.look.forward(MhaInput::self_attn(self.before_look.forward(steps.clone())));
+        let steps = steps + mode.dropout(seen.context, dropout);
+        let thought = self.wide.forward(self.before_thought.forward(steps.clone()));
+        let thought = self.narrow.forward(self.activation.forward(thought));
+        steps + mode.dropout(thought, dropout)
+    }
+}
+
+impl Network for Encoder {
+    fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
+        let places = self.places.weight.val();
+        let [steps, units] = places.dims();
+        let each = self.entry.forward(self.inputs.forward(batch.unfolded(steps), mode));
+        let rows = each.dims()[0] / steps;
+        let mut values = each.reshape([rows, steps, units]) + places.unsqueeze();
+        for block in &self.blocks {
+            values = block.forward(values, self.dropout, mode);
+        }
+        let mean = self.norm.forward(values).mean_dim(1).reshape([rows, units]);
+        self.head.answer(mean, mode)
+    }
+
+    fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
+        match shape {
+            [_, _] if path == "places.weight" => Initial::Normal { deviation: 0.02 },
+            [inputs, outputs] if path.contains(".look.") => Initial::glorot(*inputs, *outputs),
+            _ => self.head.initial_below(path, shape, built),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Neural;
+    use crate::testing::{recall, trained};
+
+    #[test]
+    fn it_looks_at_the_first_step() {
+        let (problem, whole) = recall(1, 300, 6);
+        let given = [("layers", 1.into()), ("units", 16.into())];
+        let metrics = trained(&Neural(Transformer), &given, &problem, &whole, 25);
+        assert!(metrics["accuracy"] > 0.98, "{metrics:?}");
+    }
+
+    #[test]
+    fn heads_that_do_not_divide_a_step_are_refused() {
+        let (problem, _) = recall(1, 4, 3);
+        let given = Config::from([("heads".to_owned(), 5.into())]);
+        let config = wallaby_core::parameter::complete(&Transformer.parameters(), &given);
+        let refused = Transformer.build(&config, &problem, &Device::flex()).unwrap_err();
+        let expected = "parameter heads is 5, expected a number that divides units = 64";
+        assert_eq!(refused.to_string(), expected);
+    }
+}

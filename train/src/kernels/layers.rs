@@ -1,0 +1,251 @@
+//! The layers of a perceptron that learns on the processor. Its slopes are worked out here, without burn's
+//! graph of operations: for small networks, to build that graph takes several times as long as to compute.
+
+use crate::families::mlp::Perceptron;
+use crate::kernels::product::{Matrix, multiply};
+use crate::networks::batch::Gathered;
+use crate::networks::weights::{self, Tensors};
+use crate::optimization::optimizer::{Changing, Optimizer};
+use crate::{Activation, Mode, UnitError};
+use burn::tensor::TensorData;
+
+/// See the module; it has the parameters of a [`Perceptron`] and answers as that does.
+pub(crate) struct Layers {
+    embedding: Option<Embedding>,
+    layers: Vec<Layer>,
+    activation: Activation,
+    dropout: f64,
+}
+
+struct Layer {
+    paths: [String; 2],
+    /// `[inputs, outputs]`.
+    weight: Vec<f32>,
+    bias: Vec<f32>,
+}
+
+/// The rows of all categories, one after the other.
+struct Embedding {
+    starts: Vec<i64>,
+    dropout: f64,
+    width: usize,
+    rows: Vec<f32>,
+    /// Zeros between two steps.
+    slopes: Vec<f32>,
+}
+
+const EMBEDDING: &str = "inputs.embedding.weight";
+
+/// A mini-batch on its way through the layers.
+pub(crate) struct Passed {
+    rows: usize,
+    /// What each layer was given, and the answers.
+    values: Vec<Vec<f32>>,
+    /// By which the answers of each layer but the last depend on what the activation was given.
+    slopes: Vec<Vec<f32>>,
+    embedded: Embedded,
+}
+
+/// The categories of a mini-batch.
+#[derive(Default)]
+struct Embedded {
+    /// Where each of them is in the table.
+    rows: Vec<usize>,
+    /// What dropout has multiplied their numbers by.
+    factors: Option<Vec<f32>>,
+    /// How many other inputs an example has before them.
+    before: usize,
+}
+
+impl Passed {
+    /// Row after row.
+    pub(crate) fn answers(&self) -> &[f32] {
+        self.values.last().map_or(&[], Vec::as_slice)
+    }
+}
+
+impl Layers {
+    /// Those of a network.
+    ///
+    /// # Errors
+    /// Its weights cannot be read.
+    pub(crate) fn of(network: &Perceptron) -> Result<Self, UnitError> {
+        let mut weights = weights::read(network)?;
+        let mut take = |path: &str| {
+            let reason = || UnitError::device(format!("a perceptron without {path}"));
+            weights.remove(path).ok_or_else(reason)
+        };
+        let layer = |at| {
+            let paths = ["weight", "bias"].map(|name| format!("layers.{at}.{name}"));
+            let numbers = |data: TensorData| data.try_into_vec().map_err(UnitError::device);
+            let (weight, bias) = (numbers(take(&paths[0])?)?, numbers(take(&paths[1])?)?);
+            Ok::<_, UnitError>(Layer { paths, weight, bias })
+        };
+        let layers = (0..network.layers.len()).map(layer).collect::<Result<_, _>>()?;
+        let embedding = weights.remove(EMBEDDING).map(|table| {
+            let (width, inputs) = (table.shape()[1], &network.inputs);
+            let rows: Vec<f32> = table.try_into_vec().map_err(UnitError::device)?;
+            let (starts, slopes) = (inputs.starts.clone(), vec![0.0; rows.len()]);
+            Ok::<_, UnitError>(Embedding { starts, dropout: inputs.dropout, width, rows, slopes })
+        });
+        let (activation, dropout) = (network.activation, network.dropout);
+        Ok(Self { embedding: embedding.transpose()?, layers, activation, dropout })
+    }
+
+    /// The parameters of the network by path.
+    pub(crate) fn into_weights(self) -> Tensors {
+        let mut weights = Tensors::new();
+        for Layer { paths: [weight_path, bias_path], weight, bias } in self.layers {
+            let (inputs, outputs) = (weight.len() / bias.len(), bias.len());
+            weights.insert(weight_path, TensorData::new(weight, [inputs, outputs]));
+            weights.insert(bias_path, TensorData::new(bias, [outputs]));
+        }
+        if let Some(Embedding { rows, width, .. }) = self.embedding {
+            let shape = [rows.len() / width, width];
+            weights.insert(EMBEDDING.to_owned(), TensorData::new(rows, shape));
+        }
+        weights
+    }
+
+    /// What the layers make of examples.
+    pub(crate) fn pass(&self, examples: Gathered, mode: &mut Mode) -> Passed {
+        let Gathered { rows, numbers, categories, pixels } = examples;
+        let (mut embedded, mut of_categories) = (Embedded::default(), Vec::new());
+        if let Some(embedding) = &self.embedding {
+            (of_categories, embedded) = embedding.pass(&categories, mode);
+            embedded.before = numbers.len() / rows;
+        }
+        let mut values = vec![side_by_side([numbers, of_categories, pixels], rows)];
+        let mut slopes = Vec::new();
+        for (at, layer) in self.layers.iter().enumerate() {
+            let (given, outputs) = (&values[at], layer.bias.len());
+            let mut answers = layer.bias.repeat(rows);
+            let given = Matrix::new(given, given.len() / rows);
+            multiply(given, Matrix::new(&layer.weight, outputs), &mut answers, outputs, true);
+            if at + 1 < self.layers.len() {
+                let mut slope = self.activation.learn(&mut answers);
+                if let Some(factors) = mode.factors(answers.len(), self.dropout) {
+                    scale(&mut answers, &factors);
+                    scale(&mut slope, &factors);
+                }
+                slopes.push(slope);
+            }
+            values.push(answers);
+        }
+        Passed { rows, values, slopes, embedded }
+    }
+
+    /// One step of the optimizer, from the slopes of the mean loss by each answer.
+    pub(crate) fn learn(
+        &mut self,
+        passed: Passed,
+        mut slope: Vec<f32>,
+        optimizer: &mut Optimizer,
+        share: f64,
+    ) -> Result<(), UnitError> {
+        let Passed { rows, mut values, mut slopes, embedded } = passed;
+        values.pop();
+        let mut gradients = Vec::with_capacity(self.layers.len());
+        for (layer, given) in self.layers.iter().zip(values).rev() {
+            let (inputs, outputs) = (given.len() / rows, layer.bias.len());
+            let (mut of_weight, mut of_bias) = (vec![0.0; inputs * outputs], vec![0.0; outputs]);
+            let (turned, by_answer) =
+                (Matrix::new(&given, inputs).turned(), Matrix::new(&slope, outputs));
+            multiply(turned, by_answer, &mut of_weight, outputs, false);
+            for row in slope.chunks_exact(outputs) {
+                of_bias.iter_mut().zip(row).for_each(|(sum, value)| *sum += value);
+            }
+            gradients.push((of_weight, of_bias));
+            if let Some(of_activation) = slopes.pop() {
+                let weight = Matrix::new(&layer.weight, outputs).turned();
+                let mut before = vec![0.0; rows * inputs];
+                multiply(by_answer, weight, &mut before, inputs, false);
+                scale(&mut before, &of_activation);
+                slope = before;
+            }
+        }
+        if let (Some(embedding), Some(first)) = (&mut self.embedding, self.layers.first()) {
+            let (inputs, outputs) = (embedding.starts.len() * embedding.width, first.bias.len());
+            let weight = &first.weight[embedded.before * outputs..][..inputs * outputs];
+            let mut of_inputs = vec![0.0; rows * inputs];
+            let (slope, weight) =
+                (Matrix::new(&slope, outputs), Matrix::new(weight, outputs).turned());
+            multiply(slope, weight, &mut of_inputs, inputs, false);
+            embedding.add_slopes(&embedded, &of_inputs);
+        }
+        let mut changing = Vec::with_capacity(2 * self.layers.len() + 1);
+        for (layer, (of_weight, of_bias)) in self.layers.iter_mut().zip(gradients.iter_mut().rev())
+        {
+            let [path, of_path] = &layer.paths;
+            changing.push(Changing { path, weight: &mut layer.weight, gradient: of_weight });
+            changing.push(Changing { path: of_path, weight: &mut layer.bias, gradient: of_bias });
+        }
+        if let Some(Embedding { rows, slopes, .. }) = &mut self.embedding {
+            changing.push(Changing { path: EMBEDDING, weight: rows, gradient: slopes });
+        }
+        optimizer.change(changing, share)?;
+        if let Some(embedding) = &mut self.embedding {
+            embedding.forget_slopes(&embedded);
+        }
+        Ok(())
+    }
+}
+
+impl Embedding {
+    /// The numbers of these categories, one after the other.
+    fn pass(&self, categories: &[i32], mode: &mut Mode) -> (Vec<f32>, Embedded) {
+        let starts = self.starts.iter().cycle();
+        let at = |(category, start): (&i32, &i64)| (i64::from(*category) + start) as usize;
+        let rows: Vec<usize> = categories.iter().zip(starts).map(at).collect();
+        let mut numbers = Vec::with_capacity(rows.len() * self.width);
+        for row in &rows {
+            numbers.extend_from_slice(&self.rows[row * self.width..][..self.width]);
+        }
+        let factors = mode.factors(numbers.len(), self.dropout);
+        if let Some(factors) = &factors {
+            scale(&mut numbers, factors);
+        }
+        (numbers, Embedded { rows, factors, before: 0 })
+    }
+
+    fn add_slopes(&mut self, embedded: &Embedded, slopes: &[f32]) {
+        let width = self.width;
+        for (at, row) in embedded.rows.iter().enumerate() {
+            let here = at * width..(at + 1) * width;
+            let sums = self.slopes[row * width..][..width].iter_mut();
+            let slopes = sums.zip(&slopes[here.clone()]);
+            match &embedded.factors {
+                Some(factors) => {
+                    slopes.zip(&factors[here]).for_each(|((sum, it), factor)| *sum += it * factor);
+                }
+                None => slopes.for_each(|(sum, it)| *sum += it),
+            }
+        }
+    }
+
+    fn forget_slopes(&mut self, embedded: &Embedded) {
+        for row in &embedded.rows {
+            self.slopes[row * self.width..][..self.width].fill(0.0);
+        }
+    }
+}
+
+/// Parts of examples as one row for each example.
+fn side_by_side<const N: usize>(parts: [Vec<f32>; N], rows: usize) -> Vec<f32> {
+    let mut parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    if parts.len() == 1 {
+        return parts.remove(0);
+    }
+    let mut all = Vec::with_capacity(parts.iter().map(Vec::len).sum());
+    for row in 0..rows {
+        for part in &parts {
+            let width = part.len() / rows;
+            all.extend_from_slice(&part[row * width..][..width]);
+        }
+    }
+    all
+}
+
+fn scale(values: &mut [f32], factors: &[f32]) {
+    values.iter_mut().zip(factors).for_each(|(value, factor)| *value *= factor);
+}

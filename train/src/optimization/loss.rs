@@ -1,0 +1,206 @@
+//! Training losses on host memory, with their slopes: what a network should have answered.
+//! In double precision where it sums, and with mathematics that is the same on every machine.
+
+use crate::kernels::exponential::exp;
+use wallaby_data::{Target, Task};
+
+/// What counts as a loss.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(crate) struct Criterion {
+    /// How much a row of each class counts; all alike if it is empty.
+    pub(crate) weights: Vec<f32>,
+    /// The share of a row's class that all classes get alike.
+    ///
+    /// Source: Szegedy et al., Rethinking the Inception Architecture (CVPR 2016), section 7.
+    pub(crate) smoothing: f32,
+    /// Errors above it count by their size, not by its square; 0 for none.
+    ///
+    /// Source: Huber, Robust Estimation of a Location Parameter (1964), times two.
+    pub(crate) huber: f64,
+}
+
+/// The loss of a mini-batch.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Loss {
+    /// Sum over the rows.
+    pub(crate) total: f64,
+    /// The derivative of the *mean* loss by each output, rows × width.
+    pub(crate) slope: Vec<f32>,
+}
+
+impl Criterion {
+    /// Weights with which all classes of a partition together count as much.
+    pub(crate) fn balance(&mut self, target: &Target, width: usize) {
+        let Target::Classes(classes) = target else { return };
+        let mut counts = vec![0u32; width];
+        classes.iter().for_each(|class| counts[*class as usize] += 1);
+        let there = counts.iter().filter(|count| **count > 0).count();
+        let weight = |count: &u32| classes.len() as f32 / (there as f32 * (*count).max(1) as f32);
+        self.weights = counts.iter().map(weight).collect();
+    }
+
+    /// The loss of `outputs` (rows × `width`) against the targets of these rows: cross-entropy of
+    /// the softmax for classes, squared error for values.
+    pub(crate) fn loss(
+        &self,
+        outputs: &[f32],
+        width: usize,
+        target: &Target,
+        rows: &[usize],
+    ) -> Loss {
+        match target {
+            Target::Classes(all) => {
+                self.cross_entropy(outputs, width, rows.iter().map(|row| all[*row] as usize))
+            }
+            Target::Values(all) => self.error(outputs, rows.iter().map(|row| all[*row])),
+        }
+    }
+
+    fn cross_entropy(
+        &self,
+        outputs: &[f32],
+        width: usize,
+        classes: impl Iterator<Item = usize>,
+    ) -> Loss {
+        let mut slope = outputs.to_vec();
+        let share = width as f32 / outputs.len() as f32;
+        let spread = self.smoothing / width as f32;
+        let mut total = 0.0;
+        for (row, class) in slope.chunks_exact_mut(width).zip(classes) {
+            let score = f64::from(row[class]);
+            // What all classes get alike.
+            let alike = match self.smoothing > 0.0 {
+                true => row.iter().map(|score| f64::from(*score)).sum::<f64>() / width as f64,
+                false => 0.0,
+            };
+            let smoothing = f64::from(self.smoothing);
+            let weight = self.weights.get(class).copied().unwrap_or(1.0);
+            let loss = softmax(row) - (1.0 - smoothing) * score - smoothing * alike;
+            total += f64::from(weight) * loss;
+            row[class] -= 1.0 - self.smoothing;
+            row.iter_mut().for_each(|value| *value = (*value - spread) * (share * weight));
+        }
+        Loss { total, slope }
+    }
+
+    fn error(&self, outputs: &[f32], values: impl Iterator<Item = f32>) -> Loss {
+        let mut total = 0.0;
+        let share = 2.0 / outputs.len() as f64;
+        let bound = if self.huber > 0.0 { self.huber } else { f64::INFINITY };
+        let mut slope = |(output, value): (&f32, f32)| {
+            let error = f64::from(*output) - f64::from(value);
+            let bounded = error.clamp(-bound, bound);
+            total += bounded * (2.0 * error - bounded);
+            (share * bounded) as f32
+        };
+        let slope = outputs.iter().zip(values).map(&mut slope).collect();
+        Loss { total, slope }
+    }
+}
+
+/// Turns what a model says of rows into answers: of classes probabilities.
+pub(crate) fn to_answers(outputs: &mut [f32], task: &Task) {
+    if let Task::Classification { labels } = task {
+        for scores in outputs.chunks_exact_mut(labels.len()) {
+            softmax(scores);
+        }
+    }
+}
+
+/// Turns scores into probabilities in place; gives the logarithm of the sum of their exponentials.
+pub(crate) fn softmax(scores: &mut [f32]) -> f64 {
+    let largest = scores.iter().copied().fold(f32::NEG_INFINITY, f32::max);
+    scores.iter_mut().for_each(|score| *score = exp(*score - largest));
+    let sum: f64 = scores.iter().map(|score| f64::from(*score)).sum();
+    let scale = (1.0 / sum) as f32;
+    scores.iter_mut().for_each(|score| *score *= scale);
+    f64::from(largest) + libm::log(sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn of_batch(outputs: &[f32], width: usize, target: &Target, rows: &[usize]) -> Loss {
+        Criterion::default().loss(outputs, width, target, rows)
+    }
+
+    /// Compares the slope with a difference quotient of the mean loss.
+    fn slope_error(criterion: &Criterion, outputs: &[f32], width: usize, target: &Target) -> f64 {
+        let rows: Vec<usize> = (0..target.len()).collect();
+        let loss = |outputs: &[f32]| criterion.loss(outputs, width, target, &rows);
+        let mean = |outputs: &[f32]| loss(outputs).total / rows.len() as f64;
+        let slope = loss(outputs).slope;
+        let step = 1e-2f32;
+        let error = |at: usize| {
+            let (mut up, mut down) = (outputs.to_vec(), outputs.to_vec());
+            up[at] += step;
+            down[at] -= step;
+            let quotient = (mean(&up) - mean(&down)) / f64::from(2.0 * step);
+            (quotient - f64::from(slope[at])).abs()
+        };
+        (0..outputs.len()).map(error).fold(0.0, f64::max)
+    }
+
+    proptest! {
+        #[test]
+        fn the_slope_of_the_cross_entropy_is_its_derivative(
+            outputs in prop::collection::vec(-4.0f32..4.0, 12),
+            classes in prop::collection::vec(0i32..3, 4),
+            smoothing in 0f32..0.5,
+        ) {
+            let target = Target::Classes(classes);
+            let mut criterion = Criterion { smoothing, ..Criterion::default() };
+            prop_assert!(slope_error(&criterion, &outputs, 3, &target) < 1e-4);
+            criterion.balance(&target, 3);
+            prop_assert!(slope_error(&criterion, &outputs, 3, &target) < 5e-4);
+        }
+
+        #[test]
+        fn the_slope_of_the_squared_error_is_its_derivative(
+            outputs in prop::collection::vec(-4.0f32..4.0, 4),
+            values in prop::collection::vec(-4.0f32..4.0, 4),
+            huber in 0f64..3.0,
+        ) {
+            let criterion = Criterion { huber, ..Criterion::default() };
+            prop_assert!(slope_error(&criterion, &outputs, 1, &Target::Values(values)) < 1e-2);
+        }
+    }
+
+    #[test]
+    fn equal_scores_cost_the_logarithm_of_the_number_of_classes() {
+        let loss = of_batch(&[7.0; 8], 4, &Target::Classes(vec![0, 3]), &[0, 1]);
+        assert!((loss.total - 2.0 * 4f64.ln()).abs() < 1e-6, "{}", loss.total);
+    }
+
+    #[test]
+    fn balanced_classes_count_as_much_as_each_other() {
+        let target = Target::Classes(vec![0, 0, 0, 1]);
+        let mut criterion = Criterion::default();
+        criterion.balance(&target, 3);
+        assert_eq!(criterion.weights[..2], [4.0 / 6.0, 2.0]);
+        let loss = criterion.loss(&[0.0; 12], 3, &target, &[0, 1, 2, 3]);
+        assert!((loss.total - 4.0 * 3f64.ln()).abs() < 1e-6, "{}", loss.total);
+    }
+
+    #[test]
+    fn large_errors_count_by_their_size() {
+        let criterion = Criterion { huber: 1.0, ..Criterion::default() };
+        let loss = criterion.loss(&[0.5, 10.0], 1, &Target::Values(vec![0.0, 0.0]), &[0, 1]);
+        assert_eq!((loss.total, loss.slope), (0.25 + 19.0, vec![0.5, 1.0]));
+    }
+
+    #[test]
+    fn large_scores_do_not_overflow() {
+        let loss = of_batch(&[1e30, -1e30], 2, &Target::Classes(vec![0]), &[0]);
+        assert_eq!(loss.total, 0.0);
+        assert_eq!(loss.slope, [0.0, 0.0]);
+    }
+
+    #[test]
+    fn a_score_that_is_no_number_makes_the_loss_no_number() {
+        let loss = of_batch(&[f32::NAN, 0.0], 2, &Target::Classes(vec![1]), &[0]);
+        assert!(loss.total.is_nan());
+    }
+}

@@ -1,0 +1,12 @@
+//! Training and validation of one unit: batches, metrics, memory and progress.
+
+pub(crate) mod augmentation;
+pub(crate) mod examples;
+pub(crate) mod inference;
+pub(crate) mod memory;
+pub(crate) mod metrics;
+pub(crate) mod partition_check;
+pub mod progress;
+pub(crate) mod session;
+pub(crate) mod shuffle;
+pub mod unit_error;

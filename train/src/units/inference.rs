@@ -1,0 +1,79 @@
+//! Answers of a network without learning from them, in batches of a fixed size, so that they
+//! depend on nothing but the state and the rows.
+
+use crate::checkpoint::restore;
+use crate::networks::weights;
+use crate::units::examples::Examples;
+use crate::units::memory;
+use crate::{Architecture, Mode, Network, Unit, UnitError};
+use burn::tensor::Tensor;
+use wallaby_data::{Inputs, PartitionRows};
+
+/// Rows of a batch.
+const BATCH_ROWS: usize = 1024;
+
+/// Numbers that are given or made at once, if one row has no more: 64 MiB. Not what this machine has, since the answers
+/// would then depend on it.
+const BATCH_VALUES: usize = 1 << 24;
+
+/// The outputs of the unit's network for a partition, row after row, and the steps it has taken.
+pub(crate) fn outputs<A: Architecture>(
+    architecture: &A,
+    unit: &Unit<'_>,
+    partition: &dyn PartitionRows,
+) -> Result<(Vec<f32>, u64), UnitError> {
+    let device = unit.device.inference();
+    let checkpoint = restore::checkpoint(architecture, unit)?;
+    let network = restore::network(architecture, unit, checkpoint.as_ref(), &device)?;
+    let network = restore::averaged(network, checkpoint.as_ref())?;
+    let (rows, width) = (partition.rows(), unit.problem.outputs());
+    let mut outputs = Vec::with_capacity(rows * width);
+    let inner = architecture.inner_values(unit.config, unit.problem);
+    let made = memory::values_of_example(&weights::slots(&network), inner, unit.problem);
+    let most = example_values(&unit.problem.inputs).max(made.try_into().unwrap_or(usize::MAX));
+    let batch_rows = batch_rows(most);
+    let examples = Examples::of(partition, unit, &device)?;
+    for start in (0..rows).step_by(batch_rows) {
+        let rows_here: Vec<usize> = (start..rows.min(start + batch_rows)).collect();
+        let shape = [rows_here.len(), width];
+        let output = network.forward(examples.batch(&rows_here)?, &mut Mode::evaluation());
+        outputs.extend(numbers(output, shape, architecture.name())?);
+        unit.progress.batch_done(rows.div_ceil(batch_rows))?;
+    }
+    Ok((outputs, checkpoint.map_or(0, |checkpoint| checkpoint.header.steps)))
+}
+
+/// Rows of a batch of examples of so many values.
+pub(crate) fn batch_rows(example_values: usize) -> usize {
+    (BATCH_VALUES / example_values.max(1)).clamp(1, BATCH_ROWS)
+}
+
+/// How many values an example has: numbers, categories and pixels of all steps.
+pub(crate) fn example_values(inputs: &Inputs) -> usize {
+    let width = inputs.width();
+    inputs.steps.max(1) as usize * (width.numbers + width.categories + width.pixels)
+}
+
+/// Refuses a network's answer unless it has the shape `[rows, outputs]`.
+pub(crate) fn check_shape(
+    output: &Tensor<2>,
+    shape: [usize; 2],
+    family: &'static str,
+) -> Result<(), UnitError> {
+    if output.dims() == shape {
+        return Ok(());
+    }
+    let reason = format!("answers {:?}, expected {shape:?} (rows, outputs)", output.dims());
+    Err(UnitError::BadNetwork { family, reason })
+}
+
+/// A network's answer as numbers.
+pub(crate) fn numbers(
+    output: Tensor<2>,
+    shape: [usize; 2],
+    family: &'static str,
+) -> Result<Vec<f32>, UnitError> {
+    check_shape(&output, shape, family)?;
+    let data = output.try_into_data().map_err(UnitError::device)?;
+    data.try_into_vec().map_err(UnitError::device)
+}

@@ -1,0 +1,110 @@
+//! How much of the processor's memory a unit takes beside the rows of its partition, from the shapes
+//! of its network alone: nothing is allocated to find out. An estimate.
+
+use crate::DeviceKind;
+use crate::networks::weights::Slot;
+use crate::units::inference;
+use std::collections::BTreeMap;
+use wallaby_data::Problem;
+
+/// Bytes of a number.
+const NUMBER: u64 = 4;
+
+/// How often a batch is there at once: gathered, and as what the first layer made of it.
+const INPUT_COPIES: u64 = 2;
+
+/// How often what a layer makes is there at once: before and after its activation, what dropout
+/// keeps of it, and its gradient.
+const OUTPUT_COPIES: u64 = 4;
+
+/// A unit, as far as its memory is concerned.
+pub(crate) struct Extent<'a> {
+    /// The parameters of the network by path.
+    pub(crate) slots: &'a BTreeMap<String, Slot>,
+    /// What the network makes of an example besides, see [`crate::Architecture::inner_values`].
+    pub(crate) inner: Option<usize>,
+    /// Moments that the optimizer keeps of each weight.
+    pub(crate) moments: u64,
+    /// Rows of a mini-batch.
+    pub(crate) batch_rows: usize,
+    /// Rows of the partition.
+    pub(crate) rows: u64,
+    pub(crate) problem: &'a Problem,
+    pub(crate) device: DeviceKind,
+}
+
+impl Extent<'_> {
+    /// The bytes that it takes at most, whether it trains or validates.
+    pub(crate) fn bytes(&self) -> u64 {
+        let weights = self.slots.values().map(size_of).fold(0, u64::saturating_add);
+        let outputs = values_of_example(self.slots, self.inner, self.problem);
+        let here = u64::from(self.device == DeviceKind::Cpu);
+        // The state before the unit, the network, its moments, and the next state, for which the
+        // weights are copied first.
+        let state = 1 + self.moments;
+        let of_weights = weights.saturating_mul(state + here + self.moments + 1 + state);
+        let inputs = inference::example_values(&self.problem.inputs) as u64;
+        let of_example = INPUT_COPIES
+            .saturating_mul(inputs)
+            .saturating_add((here * OUTPUT_COPIES).saturating_mul(outputs));
+        let batch = (self.batch_rows as u64).min(self.rows);
+        let most = usize::try_from(inputs.max(outputs)).unwrap_or(usize::MAX);
+        let batch = batch.max(inference::batch_rows(most) as u64);
+        let answers = self.rows.saturating_mul(self.problem.outputs() as u64);
+        let numbers = [of_weights, batch.saturating_mul(of_example), answers];
+        numbers.into_iter().fold(0, u64::saturating_add).saturating_mul(NUMBER)
+    }
+}
+
+fn size_of(slot: &Slot) -> u64 {
+    slot.shape.iter().fold(1, |size, length| size.saturating_mul(*length as u64))
+}
+
+/// How many numbers a network makes of an example.
+pub(crate) fn values_of_example(
+    slots: &BTreeMap<String, Slot>,
+    inner: Option<usize>,
+    problem: &Problem,
+) -> u64 {
+    let pixels = match (inner, problem.inputs.image) {
+        (None, Some(image)) => u64::from(image.size.height) * u64::from(image.size.width),
+        _ => 0,
+    };
+    let outputs = slots.values().map(|slot| match slot.shape.as_slice() {
+        [channels, _, _, _] => *channels as u64 * pixels,
+        [_, width] => *width as u64,
+        _ => 0,
+    });
+    outputs.fold(inner.unwrap_or(0) as u64, u64::saturating_add)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wallaby_data::{Task, Width};
+
+    fn bytes(shape: &[usize], device: DeviceKind) -> u64 {
+        let labels = vec!["no".to_owned(), "yes".to_owned()];
+        let problem = Problem::new(vec!["a".to_owned(); 3072], Task::Classification { labels });
+        assert_eq!(problem.inputs.width(), Width { numbers: 3072, ..Width::default() });
+        let slots = [("w".to_owned(), Slot { shape: shape.to_vec(), built: false })].into();
+        let (moments, batch_rows, rows) = (2, 32, 10_000);
+        Extent { slots: &slots, inner: None, moments, batch_rows, rows, problem: &problem, device }
+            .bytes()
+    }
+
+    #[test]
+    fn a_weight_of_adam_takes_ten_numbers_and_nine_if_the_network_is_elsewhere() {
+        let grown = |device| {
+            let (small, large) = (bytes(&[1, 1000], device), bytes(&[5, 1000], device));
+            (large - small) / 4000
+        };
+        assert_eq!(grown(DeviceKind::Cpu), 40);
+        assert_eq!(grown(DeviceKind::Cuda), 36);
+    }
+
+    #[test]
+    fn a_network_without_end_takes_all_there_could_be() {
+        assert_eq!(bytes(&[usize::MAX, usize::MAX], DeviceKind::Cpu), u64::MAX);
+    }
+}
