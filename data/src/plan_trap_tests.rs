@@ -108,7 +108,7 @@ fn large_numbers_are_told_apart() {
     let (plan, _folder) = plan_of(&text, |spec| {
         spec.kinds.insert("user".to_owned(), KindName::Category);
     });
-    assert_eq!(becomes(&plan.unwrap(), "user"), "one of 6 words, or another");
+    assert_eq!(becomes(&plan.unwrap(), "user"), "categorical, 6 levels");
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn codes_are_words_however_few_begin_with_a_zero() {
     let text = table("zip,a,y", 100, |row| format!("{},{},{}", code(row), row % 7, row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert_eq!(becomes(&plan, "zip"), "one of 9 words, or another");
+    assert_eq!(becomes(&plan, "zip"), "categorical, 9 levels");
     assert_eq!(plan.remarks, [""; 0]);
 }
 
@@ -137,7 +137,7 @@ fn a_class_may_be_called_as_a_missing_cell() {
     let text = table("a,y", 90, |row| format!("{},{}", row % 7, ["None", "mild", "bad"][row % 3]));
     let (plan, _folder) = plan_of(&text, |_| ());
     let remark = "30 rows have no target (column y) and are left out; data.present = [\"None\"] \
-                  takes \"None\" for a word";
+                  makes \"None\" a label";
     assert_eq!(plan.unwrap().remarks, [remark]);
     let (plan, _folder) = plan_of(&text, |spec| spec.present = vec!["None".to_owned()]);
     assert_eq!(plan.unwrap().problem.outputs(), 3);
