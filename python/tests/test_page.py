@@ -517,7 +517,7 @@ class Page(unittest.TestCase):
         self.assertNotEqual(wallaby("login", root, said="wrong").returncode, 0)
         self.assertEqual(wallaby("login", root, said=tokens["viewer"] + "\n").returncode, 0)
         refused = wallaby("submit", "people.toml")
-        self.assertIn("expected somebody with the role user", refused.stderr)
+        self.assertIn("expected a user with the role user", refused.stderr)
         self.assertEqual(wallaby("login", root, said=tokens["user"]).returncode, 0)
         login = json.loads((self.folder / "own/wallaby/login.json").read_text())
         self.assertEqual(sorted(login["addresses"]), sorted([root, *others]))
