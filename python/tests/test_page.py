@@ -341,7 +341,7 @@ class Page(unittest.TestCase):
         width = page.evaluate("document.documentElement.scrollWidth")
         self.assertLessEqual(width, 400, "the page is as wide as a telephone")
 
-    def begin_nodes(self, count):
+    def begin_nodes(self, count, *flags):
         """Nodes with pages, by the addresses of these."""
         self.wallaby("cluster", "init", "one")
         ports = free_ports(2 * count)
@@ -350,7 +350,7 @@ class Page(unittest.TestCase):
         for own, port in zip(listen, ports[count:]):
             node = ["node", "--config", "one/cluster.toml", "--voters", str(count), "--name", f"node{port}"]
             node += ["--data", f"data{port}", "--listen", own, "--seeds", ",".join(listen)]
-            nodes[f"http://127.0.0.1:{port}"] = self.begin(*node, "--web", f"127.0.0.1:{port}")
+            nodes[f"http://127.0.0.1:{port}"] = self.begin(*node, *flags, "--web", f"127.0.0.1:{port}")
         for node in nodes.values():
             lines = iter(node.stdout.readline, "")
             self.assertTrue(any("takes part" in line for line in lines), "the node has ended")
@@ -497,6 +497,18 @@ class Page(unittest.TestCase):
         while self.status("/api/v1/studies", None, header) != 401 and time.monotonic() < until:
             time.sleep(0.2)
         self.assertEqual(self.status("/api/v1/studies", None, header), 401)
+
+    def test_a_user_may_not_submit_code_that_would_run_as_the_node(self):
+        [root] = self.begin_nodes(1, "--python", sys.executable, "--user", str(os.geteuid()))
+        token = self.wallaby("user", "add", "ann").strip()
+        (self.folder / "code").mkdir()
+        study = '[model]\ncommand = "echo loss=1"\n[objective]\nmetric = "loss"\n'
+        (self.folder / "code/study.toml").write_text(study)
+        own = {name: value for name, value in os.environ.items() if not name.startswith("WALLABY_CLUSTER")}
+        options = dict(cwd=self.folder, env=own | {"XDG_CONFIG_HOME": str(self.folder / "own")}, text=True)
+        subprocess.run([WALLABY, "login", root], input=token, capture_output=True, check=True, **options)
+        denied = subprocess.run([WALLABY, "submit", "code/study.toml"], capture_output=True, **options)
+        self.assertIn("expected a user with the role admin", denied.stderr)
 
     def test_a_user_works_from_the_command_line_without_the_secret(self):
         address, heard = self.enterContext(listening())
