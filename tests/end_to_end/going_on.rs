@@ -85,7 +85,8 @@ fn whoever_changed_the_study_of_an_unfinished_run_is_asked_what_is_meant() {
     sandbox.write("study.toml", more);
     let asked = sandbox.wallaby(&["run", "study.toml"]).finish().expect(6);
     let asked = asked.complains("budget.trials was 6, now 8");
-    let asked = asked.complains("`wallaby extend runs/small-2 --trials 8` resumes it with it");
+    let asked = asked
+        .complains("`wallaby extend runs/small-2 --trials 8` continues it with the new budget");
     asked.complains("`--new` starts another run");
     let extend = ["extend", "runs/small-2", "--trials", "8", "--json"];
     let mut extended = sandbox.wallaby(&extend).faults("delay:30").start();

@@ -62,7 +62,7 @@ fn last_screen(finished: &Finished) -> String {
 /// Nothing of the view is left on the terminal.
 #[track_caller]
 fn assert_no_leftovers(screen: &str) {
-    for leftover in ["█", "░", "slot 0", "running", "best  "] {
+    for leftover in ["█", "░", "slot 0", "trials ended", "best  "] {
         assert!(!screen.contains(leftover), "{leftover:?} is left:\n{screen}");
     }
 }
@@ -121,7 +121,7 @@ fn a_pause_leaves_a_clean_terminal() {
     let finished = process.finish().expect(12);
     let screen = last_screen(&finished);
     assert_no_leftovers(&screen);
-    assert!(screen.contains("\nwallaby: pausing after the units at hand"), "{screen}");
+    assert!(screen.contains("\nwallaby: pausing after the running units"), "{screen}");
     assert!(screen.ends_with("`wallaby resume run` resumes it"), "{screen}");
 }
 
@@ -148,12 +148,12 @@ fn a_second_signal_leaves_a_clean_terminal() {
     let mut process = invocation.faults("delay:600000").start();
     await_frame(&mut process, "slot 0  trial ");
     signal(&sandbox, "INT");
-    await_frame(&mut process, "pausing after the units at hand\x1b");
+    await_frame(&mut process, "pausing after the running units\x1b");
     signal(&sandbox, "INT");
     let finished = process.finish().expect(130);
     let screen = last_screen(&finished);
     assert_no_leftovers(&screen);
-    assert!(screen.ends_with("once more to leave at once"), "{screen}");
+    assert!(screen.ends_with("interrupt again to exit immediately"), "{screen}");
 }
 
 #[test]

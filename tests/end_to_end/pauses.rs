@@ -64,7 +64,7 @@ fn a_second_signal_leaves_at_once_and_resumes() {
     let mut process = sandbox.study("run", &["--json"]).faults("delay:600000").start();
     process.await_event("trial_proposed");
     process.signal("INT");
-    process.await_complaint("once more to leave at once");
+    process.await_complaint("interrupt again to exit immediately");
     process.signal("INT");
     process.finish().expect(130);
     let record = RunRecord::read(&sandbox.path("run"));

@@ -229,7 +229,7 @@ fn a_class_that_saves_too_little_is_found_out() {
          class = \"model.py:Forgetful\"\n[search.space]\nx = [1]\n[budget]\ntrials = 1\n",
     );
     let told = sandbox.wallaby(&["run", "own.toml", "--run", "run"]).finish();
-    assert!(told.err.contains("something of self.steps, self.weight is missing"), "{}", told.err);
+    assert!(told.err.contains("state from one of self.steps, self.weight"), "{}", told.err);
 }
 
 #[test]

@@ -72,7 +72,8 @@ fn every_mistake_of_a_study_file_is_told_at_once_with_its_line() {
     let text = "[study]\nname = \"x\"\nsede = 3\n[data]\npath = \"classes.csv\"\ntarget = \"label\"\n\
                 partitions = -1\n[search]\nsampler = \"randm\"\n[budget]\ntrials = 3\nepochs = 0\n";
     let refused = refused_study("wrong.toml", text);
-    let lines: Vec<&str> = refused.err.lines().collect();
+    assert!(refused.err.contains("7 | partitions = -1\nwallaby:   |              ^^\n"));
+    let lines: Vec<&str> = refused.err.lines().filter(|line| !line.contains(" |")).collect();
     assert_eq!(lines.len(), 4, "{}", refused.err);
     for (line, words) in lines.iter().zip([
         "wallaby: wrong.toml:3: study.sede = 3: unknown key",

@@ -58,7 +58,7 @@ fn progress(board: &Board, now: Moment, width: usize) -> String {
 
 fn after_the_bar(board: &Board, now: Moment) -> String {
     if board.pausing {
-        return "pausing after the units at hand".to_owned();
+        return "pausing after the running units".to_owned();
     }
     let Some(left) = board.mark.seconds_left else { return "left ?".to_owned() };
     let since = now.millis_since(board.marked) as f64 / 1000.0;

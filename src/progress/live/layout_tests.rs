@@ -137,5 +137,5 @@ fn the_time_left_runs_down_between_records_and_never_below_zero() {
 fn a_pause_takes_the_place_of_the_time_left() {
     let board = Board { pausing: true, best: None, ..board(4) };
     let text = seen(&board, 80, 24);
-    assert!(text.contains("░  pausing after the units at hand\nbest  none yet\n"), "{text}");
+    assert!(text.contains("░  pausing after the running units\nbest  none yet\n"), "{text}");
 }

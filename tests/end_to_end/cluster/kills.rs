@@ -72,10 +72,14 @@ fn a_cluster_of_which_every_node_is_killed_goes_on_when_they_are_back() {
     let (first, others) = names.split_first().unwrap();
     cluster.start(first);
     for listing in ["nodes", "status"] {
-        await_some(&format!("one of three tells by {listing} that nobody leads"), DEADLINE, || {
-            let told = cluster.wallaby(&[listing]).finish();
-            holds(told.out.contains("nobody leads"), || format!("{}{}", told.out, told.err))
-        });
+        await_some(
+            &format!("one of three tells by {listing} that there is no leader"),
+            DEADLINE,
+            || {
+                let told = cluster.wallaby(&[listing]).finish();
+                holds(told.out.contains("no leader"), || format!("{}{}", told.out, told.err))
+            },
+        );
     }
     let restarted = Instant::now();
     others.iter().for_each(|name| cluster.start(name));
