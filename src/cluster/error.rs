@@ -79,8 +79,9 @@ pub enum ClusterError {
     },
     /// A change was asked for, and whoever was asked has not said whether it is made.
     #[error(
-        "it is not known whether the cluster has taken this: {words}. `{tells}` shows it once more \
-         than half of the voters are there; to repeat the command is harmless"
+        "it is not known whether the cluster has taken this: {words}. `{tells}` shows it once a \
+         quorum is back. Check before you repeat a relative change such as `extend --trials +16`; \
+         other commands are safe to repeat"
     )]
     OutcomeUnknown {
         /// What the last node said.
