@@ -159,7 +159,7 @@ fn an_answer_that_is_no_number_is_told_with_its_cell() {
     sandbox.write("new.csv", "a,b,c,d\n1,2,3,4\n1,2,1e300,4\n");
     let refused = sandbox.wallaby(&["predict", "run", "--data", "new.csv"]).finish().expect(4);
     assert_eq!(refused.out, "");
-    refused.complains("new.csv:3: no finite prediction for this row; its c is far outside");
+    refused.complains("new.csv:3: the model has no finite prediction for this row; its c is far");
 }
 
 #[test]
