@@ -15,6 +15,7 @@ mod leader;
 mod letter;
 mod members;
 pub mod node;
+pub mod pace;
 mod placement;
 mod reachability;
 mod record;

@@ -315,7 +315,7 @@ mod tests {
     fn a_mistake_is_named_with_its_place() {
         let error = |text: &str| Constraint::parse(text).unwrap_err().to_string();
         assert_eq!(error("rate"), "expected a comparison such as <= at \"\"");
-        assert_eq!(error("rate <="), "expected a name, a number or a text at \"\"");
+        assert_eq!(error("rate <="), "expected a name, a number or a string at \"\"");
         assert_eq!(error("rate <= 1 2"), "expected and, or, or the end at \"2\"");
         assert_eq!(error("(rate <= 1"), "expected ) at \"\"");
         assert_eq!(

@@ -154,7 +154,7 @@ fn from_cbor<T: Versioned>(body: &[u8]) -> Result<T, DecodeError> {
     let value = decoder.decode().map_err(malformed)?;
     match body.len() - decoder.position() {
         0 => Ok(value),
-        rest => Err(malformed(format!("{rest} bytes too many"))),
+        rest => Err(malformed(format!("{rest} trailing bytes"))),
     }
 }
 

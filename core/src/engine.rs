@@ -7,15 +7,20 @@
 //! from the journal.
 
 mod admission;
+mod backups;
 mod bounds;
 mod checkpoints;
 mod command;
+mod confirmation;
 mod costs;
 mod deaths;
 mod decisions;
 mod dispatch;
 mod event;
+mod exclusions;
+mod fail_fast;
 mod full_nodes;
+mod loaded;
 mod losses;
 mod nodes;
 mod records;
@@ -28,10 +33,11 @@ mod suggestions;
 mod timeouts;
 mod under_way;
 
-pub use bounds::{Bounds, StateToCopy};
+pub use bounds::{Bounds, LARGE_STATE_BYTES, StateToCopy};
 pub use command::{Command, Start};
 pub use decisions::{Deviation, check_decisions, first_config};
 pub use event::{Event, Try};
+pub use exclusions::QUARANTINE_MILLIS;
 pub use full_nodes::FULL_MILLIS;
 pub use losses::STALL_MILLIS_MAX;
 pub use results::{KILLS_MAX, PANICS_MAX, UNUSABLE_MAX};
@@ -39,7 +45,7 @@ pub use running::LEASE_MILLIS_MAX;
 
 use crate::deadlines::Deadlines;
 use crate::hop::Planner;
-use crate::ids::{Digest, Moment, Seq, SlotId, Term, TrialId};
+use crate::ids::{Digest, Moment, NodeId, Seq, SlotId, Term, TrialId};
 use crate::invariants::{Auditor, Violation};
 use crate::membership::View;
 use crate::policy::{Policy, Population, policy};
@@ -47,14 +53,18 @@ use crate::record::{Commit, Entry, Pause, Record};
 use crate::study::{Phase, Study};
 use crate::trial::Trial;
 use crate::unit::{Step, Unit};
+use backups::Backups;
 use checkpoints::Checkpoints;
+use confirmation::Confirmations;
 use costs::Costs;
 use deaths::Deaths;
+use exclusions::Exclusions;
 use full_nodes::FullNodes;
+use loaded::Loaded;
 use records::Records;
 use residents::Residents;
 use running::Running;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use suggestions::Suggestions;
 use under_way::UnderWay;
 
@@ -74,6 +84,18 @@ pub struct Engine {
     records: Records,
     running: Running,
     residents: Residents,
+    loaded: Loaded,
+    /// Why a node could not read the shards of a step, for the message if the study pauses.
+    unreadable: BTreeMap<Step, String>,
+    /// Attempts that were given up with their node, and that no later attempt has superseded.
+    orphans: BTreeMap<TrialId, Try>,
+    backups: Backups,
+    confirmations: Confirmations,
+    exclusions: Exclusions,
+    /// The longest that a failed attempt has run, in milliseconds.
+    longest_failure: u64,
+    /// The nodes whose numerics class is not that of this term.
+    other_classes: BTreeMap<NodeId, Digest>,
     /// When running units exceed `budget.trial_timeout`.
     timeouts: Deadlines<SlotId>,
     under_way: UnderWay,
@@ -118,6 +140,8 @@ impl Engine {
             checkpoints: Checkpoints::of(&study),
             deaths: Deaths::of(&study),
             residents: Residents::new(&study, now),
+            loaded: Loaded::default(),
+            unreadable: BTreeMap::new(),
             timeouts: Deadlines::default(),
             study,
             term,
@@ -126,6 +150,12 @@ impl Engine {
             view: View::default(),
             records: Records::after(recorded),
             running: Running::default(),
+            orphans: BTreeMap::new(),
+            backups: Backups::default(),
+            confirmations: Confirmations::default(),
+            exclusions: Exclusions::default(),
+            longest_failure: 0,
+            other_classes: BTreeMap::new(),
             under_way: UnderWay::default(),
             costs: Costs::default(),
             progressed: now,
@@ -182,6 +212,10 @@ impl Engine {
                 missing,
                 self.stall_ends(),
                 self.time_ends(),
+                self.backups.due.next(),
+                self.confirmations.held.next(),
+                self.exclusions.next(),
+                self.proposals_resume().filter(|at| *at > self.now),
             ]
         });
         always.into_iter().chain(open.into_iter().flatten()).flatten().min()
@@ -241,17 +275,21 @@ impl Engine {
             }
             Event::ResumeRequested => self.resume(),
             Event::CancelRequested => self.cancelled = true,
-            Event::ConfigWanted(config) => {
-                self.exhausted = false;
-                self.record(Record::ConfigEnqueued { config });
-            }
-            Event::BudgetWanted(budget) => self.change_budget(budget),
+            Event::ConfigWanted(config) => self.enqueue(config, None),
+            Event::BudgetWanted(budget) => self.change_budget(budget, None),
+            Event::Once(key, _) if self.study.idempotency_keys.contains(&key) => {}
+            Event::Once(key, event) => match *event {
+                Event::ConfigWanted(config) => self.enqueue(config, Some(key)),
+                Event::BudgetWanted(budget) => self.change_budget(budget, Some(key)),
+                event => self.take_in(event),
+            },
             Event::RetryWanted(trials) => self.retry(&trials),
             Event::Ticked => {
                 self.stop_overdue_units();
                 self.end_leases();
                 self.give_up_missing();
                 self.reopen_full_nodes();
+                while self.confirmations.held.pop_due(self.now).is_some() {}
             }
         }
     }
@@ -274,10 +312,12 @@ impl Engine {
         self.stalled = None;
         self.progressed = self.now;
         self.full.take().into_iter().for_each(|node| self.reopen(node));
+        self.exclusions.probe_now(None);
         self.planner.restart(self.now);
         if matches!(self.study.phase, Phase::Paused(_)) {
             self.record(Record::StudyResumed);
             self.under_way.trials().for_each(|trial| self.planner.remove(trial));
+            self.confirmations.ready.clear();
             self.under_way.all_wait_for(self.records.newest());
         }
     }
@@ -309,6 +349,9 @@ impl Engine {
             }
             _ => (None, false),
         };
+        if let Some(trial) = trial {
+            self.orphans.remove(&trial);
+        }
         let brings_states = matches!(
             entry.record,
             Record::BudgetChanged { .. }
@@ -355,7 +398,7 @@ impl Engine {
     /// The trial may run again as soon as everything decided so far is durable.
     fn make_ready(&mut self, trial: TrialId) {
         let failures = self.study.trial(trial).map_or(0, Trial::failures);
-        self.planner.remove(trial);
+        self.leave_line(trial);
         self.under_way.insert(trial, failures, self.records.newest());
     }
 

@@ -23,6 +23,8 @@ mod same_trials;
 mod storage;
 #[path = "engine_tests/succession.rs"]
 mod succession;
+#[path = "engine_tests/unequal.rs"]
+mod unequal;
 
 use super::*;
 use crate::ids::{Fence, NodeId};
@@ -56,7 +58,7 @@ fn go_on(slot: SlotId, unit: Unit, fence: Fence, input: Digest, source: u64) -> 
 
 fn start_of(attempt: Try, source: Option<NodeId>) -> Command {
     let (config, closes_epoch) = (Default::default(), false);
-    Command::StartUnit(Start { attempt, source, config, closes_epoch, epochs: None })
+    Command::StartUnit(Start { attempt, source, config, closes_epoch, epochs: None, history: None })
 }
 
 /// The same order, for the last partition of an epoch.
@@ -70,7 +72,14 @@ fn closing(command: Command) -> Command {
 /// The record of a result that counts.
 fn commit(attempt: Try, started: u64, output: Output) -> Record {
     let Try { unit, fence, slot, .. } = attempt;
-    Record::UnitCommitted(Commit { unit, fence, slot, started: Moment(started), output })
+    Record::UnitCommitted(Commit {
+        unit,
+        fence,
+        slot,
+        started: Moment(started),
+        output,
+        numerics: None,
+    })
 }
 
 /// The record of a failed try.

@@ -151,6 +151,11 @@ impl Planner {
         self.ready.get(trial)?.home
     }
 
+    /// An idle slot of a node that takes units.
+    pub fn idle_slot(&self, node: NodeId) -> Option<SlotId> {
+        self.slots.first_idle(node)
+    }
+
     /// The lowest-numbered trial that waits for a slot.
     pub fn first_ready(&self) -> Option<TrialId> {
         self.ready.candidates().next().map(|candidate| candidate.trial)
@@ -319,6 +324,15 @@ impl Planner {
 pub fn rotation_order(trial: TrialId, partitions: u32) -> impl Iterator<Item = PartitionId> {
     let start = trial.0 % partitions.max(1);
     (0..partitions).map(move |at| PartitionId((start + at) % partitions))
+}
+
+/// All partitions, each as far as possible from those before it: 0, 4, 2, 6, 1, … of eight. A node
+/// holds consecutive partitions, so trials that start there start on different nodes.
+pub(crate) fn spread_starts(partitions: u32) -> Vec<u32> {
+    let scaled = |at: u32| ((u64::from(at.reverse_bits()) * u64::from(partitions)) >> 32) as u32;
+    let mut seen = BTreeSet::new();
+    let all = (0..partitions.next_power_of_two()).map(scaled);
+    all.filter(|partition| seen.insert(*partition)).collect()
 }
 
 /// The steps open to a trial that has visited `visited` in this epoch, in the order of the cycle:

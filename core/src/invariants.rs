@@ -5,7 +5,7 @@
 //! after every step; in the product the scheduler asserts it in debug builds.
 //!
 //! 1. Each (trial, epoch, partition) is committed exactly once.
-//! 2. A trial is in at most one unit at a time.
+//! 2. A trial is in at most one unit at a time, with at most one backup attempt on another node.
 //! 3. A slot runs at most one unit at a time.
 //! 4. A unit runs only where its partition is.
 //! 5. No unit starts before its input checkpoint is at hand.
@@ -137,6 +137,7 @@ impl Auditor {
             Record::UnitCommitted(commit) => {
                 let (partitions, unit) = (self.partitions, commit.unit);
                 let commit = |account: &mut Account| account.commit(commit, partitions, seq);
+                self.running.supersede(unit.trial);
                 self.accounts.change(unit.trial, 1, commit)?;
             }
             Record::EpochDecided { trial, epoch, decision } => {
@@ -211,8 +212,13 @@ impl Auditor {
     /// Invariants 2, 3 and 4.
     fn check_place(&self, attempt: &Try) -> Result<(), Violation> {
         let (slot, unit) = (attempt.slot, attempt.unit);
-        let twin = self.running.of(unit.trial);
-        require(2, twin.is_none(), || format!("{unit} starts beside {twin:?}"))?;
+        let twins = self.running.of(unit.trial);
+        let fits = match twins[..] {
+            [] => true,
+            [it] => (it.unit, it.input) == (unit, attempt.input) && it.slot.node != slot.node,
+            _ => false,
+        };
+        require(2, fits, || format!("{unit} starts beside {twins:?}"))?;
         require(3, self.running.on(slot).is_none(), || format!("{unit} starts on busy {slot}"))?;
         let offer = self.nodes.get(&slot.node).map(|(_, offer)| offer);
         require(3, offer.is_some_and(|offer| slot.index < offer.slots), || {

@@ -58,7 +58,7 @@ impl Watch {
         let attempt = attempt(slot, unit, ANY, from.map(|(state, _)| state));
         let source = from.map(|(_, node)| NodeId(node));
         let (config, closes_epoch) = (Default::default(), false);
-        let start = Start { attempt, source, config, closes_epoch, epochs: None };
+        let start = Start { attempt, source, config, closes_epoch, epochs: None, history: None };
         let outcome = self.auditor.observe_command(&Command::StartUnit(start));
         self.note(outcome)
     }

@@ -64,11 +64,18 @@ pub struct Node {
     pub standing: Standing,
     /// What it has.
     pub offer: Offer,
+    /// The study does not use it at present: it is quarantined, or too slow.
+    pub excluded: bool,
 }
 
 impl Node {
     /// Whether new units may be sent to it.
     pub fn takes_units(&self) -> bool {
+        self.is_open() && !self.excluded
+    }
+
+    /// Whether it would take units if it were not excluded.
+    pub(crate) fn is_open(&self) -> bool {
         self.standing == Standing::Alive && self.offer.slots > 0
     }
 
@@ -91,6 +98,8 @@ pub struct View {
     holders: BTreeMap<Step, BTreeSet<(u32, NodeId)>>,
     /// How many slots the nodes have that take units.
     slots: usize,
+    /// Outlasts the nodes' reports and lives.
+    excluded: BTreeSet<NodeId>,
 }
 
 impl View {
@@ -102,8 +111,10 @@ impl View {
             for (step, rank) in offer.data() {
                 self.holders.entry(step).or_default().insert((rank, id));
             }
-            self.slots += offer.slots as usize;
-            self.nodes.insert(id, Node { boot, standing: Standing::Alive, offer });
+            let excluded = self.excluded.contains(&id);
+            let node = Node { boot, standing: Standing::Alive, offer, excluded };
+            self.slots += node.open_slots();
+            self.nodes.insert(id, node);
         }
         current
     }
@@ -136,6 +147,21 @@ impl View {
             node.standing = standing;
             self.slots += node.open_slots();
         }
+    }
+
+    /// The study stops or resumes using a node.
+    pub(crate) fn exclude(&mut self, id: NodeId, excluded: bool) {
+        self.excluded.remove(&id);
+        self.excluded.extend(excluded.then_some(id));
+        if let Some(node) = self.nodes.get_mut(&id) {
+            self.slots -= node.open_slots();
+            node.excluded = excluded;
+            self.slots += node.open_slots();
+        }
+    }
+
+    pub(crate) fn excluded(&self) -> &BTreeSet<NodeId> {
+        &self.excluded
     }
 
     /// A node's heartbeats are late. One that takes no units anyway stays as it is.

@@ -39,8 +39,8 @@ impl Shares {
 /// A unit that will never fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
-    "it takes about {needed} MB of memory beside its rows, expected at most {granted} MB: a node of \
-     {memory} MB has no more for units",
+    "it needs about {needed} MB of memory besides its data, expected at most {granted} MB, the \
+     limit for units on a node with {memory} MB",
     needed = in_megabytes(*needed), granted = in_megabytes(shares.units),
     memory = in_megabytes(shares.memory)
 )]
@@ -235,8 +235,8 @@ mod tests {
         let error = units.get_in_line(5_000_000_000).unwrap_err().to_string();
         assert_eq!(
             error,
-            "it takes about 5000 MB of memory beside its rows, expected at most 906 MB: a node of \
-             1074 MB has no more for units"
+            "it needs about 5000 MB of memory besides its data, expected at most 906 MB, the \
+             limit for units on a node with 1074 MB"
         );
         assert!(units.get_in_line(shares.units).is_ok());
     }

@@ -121,9 +121,9 @@ impl Accepts {
                 };
                 format!("a number {start} {low}{end}")
             }
-            Accepts::Text => "a text".to_owned(),
+            Accepts::Text => "a string".to_owned(),
             Accepts::Any => {
-                "a number, a text, true, false, { none = true } or a list of them".to_owned()
+                "a number, a string, true, false, { none = true } or a list of them".to_owned()
             }
             Accepts::Words(words) => format!("one of {}", words.join(", ")),
             Accepts::Ints { low, high, length } => {

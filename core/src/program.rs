@@ -2,6 +2,7 @@
 
 use crate::resources::Request;
 use crate::unit::Metrics;
+use crate::value::Config;
 use minicbor::{Decode, Encode};
 
 /// Default time between SIGTERM and SIGKILL, in seconds.
@@ -25,6 +26,17 @@ pub struct ProgramSpec {
     /// Each trial is one process, as with commands and functions; classes and workers hop.
     #[n(3)]
     pub keeps_slots: bool,
+}
+
+/// What user code is told before the first unit of an epoch.
+#[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
+pub struct History {
+    /// The metrics of the epoch before, for a class's `end_epoch`.
+    #[n(0)]
+    pub metrics: Option<Metrics>,
+    /// The configuration of the trial whose checkpoint this one has just taken over, in a population.
+    #[n(1)]
+    pub donor: Option<Config>,
 }
 
 /// The part of a unit's output that only commands and functions have.

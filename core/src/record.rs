@@ -1,6 +1,10 @@
 //! The records of a study: what can happen to it, and how that becomes bytes and back. They say what
 //! was decided and what was done; replaying them recomputes no decision.
 
+mod manifest;
+
+pub use manifest::{Blob, Manifest, Shard, Shards};
+
 use crate::encoding::{self, Format};
 use crate::ids::{Digest, Epoch, Fence, Moment, SlotId, Term, TrialId};
 use crate::spec::{Budget, Spec};
@@ -62,6 +66,10 @@ pub enum Record {
         /// As far as they said.
         #[n(0)]
         config: Config,
+        /// The idempotency key of the request, if it had one.
+        #[n(1)]
+        #[serde(skip)]
+        key: Option<Digest>,
     },
     /// The study may go on for longer, or not for as long.
     #[n(4)]
@@ -69,6 +77,10 @@ pub enum Record {
         /// The new budget as a whole.
         #[n(0)]
         budget: Budget,
+        /// The idempotency key of the request, if it had one.
+        #[n(1)]
+        #[serde(skip)]
+        key: Option<Digest>,
     },
     /// A unit finished and its result counts.
     #[n(5)]
@@ -175,58 +187,6 @@ pub struct Creation {
     pub stated: Option<BTreeSet<String>>,
 }
 
-/// The blobs of a data set.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
-pub struct Manifest {
-    /// The partitions in order.
-    #[n(0)]
-    pub partitions: Vec<Blob>,
-    /// The validation rows.
-    #[n(1)]
-    pub validation: Blob,
-    /// The rows that the best model is tested on once the study is over, if there are any.
-    #[n(2)]
-    pub test: Option<Blob>,
-    /// What the data asks of a model, opaque to core.
-    #[n(3)]
-    pub problem: String,
-    /// The archive of the project, unless it runs in place.
-    #[n(4)]
-    #[serde(skip)]
-    pub code: Option<Blob>,
-}
-
-impl Manifest {
-    /// All blobs: the partitions in order, then those that every node has.
-    pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
-        self.partitions.iter().chain(self.shared())
-    }
-
-    /// What every node has: the validation rows, those of the test, and the code.
-    pub fn shared(&self) -> impl Iterator<Item = &Blob> {
-        [&self.validation].into_iter().chain(&self.test).chain(&self.code)
-    }
-
-    /// The blobs that can be rebuilt from the data source: all but the code.
-    pub fn data(&self) -> impl Iterator<Item = &Blob> {
-        self.partitions.iter().chain([&self.validation]).chain(&self.test)
-    }
-}
-
-/// A blob of rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
-pub struct Blob {
-    /// Its name.
-    #[n(0)]
-    pub digest: Digest,
-    /// Its number of rows.
-    #[n(1)]
-    pub rows: u64,
-    /// Its size.
-    #[n(2)]
-    pub bytes: u64,
-}
-
 /// The result of a unit that counts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Commit {
@@ -245,6 +205,10 @@ pub struct Commit {
     /// What it produced.
     #[n(4)]
     pub output: Output,
+    /// The numerics class of its node, if that is not the class of the term.
+    #[n(5)]
+    #[serde(skip)]
+    pub numerics: Option<Digest>,
 }
 
 /// What a policy says at an epoch boundary.
@@ -374,6 +338,7 @@ mod tests {
             slot: SlotId { node: crate::ids::NodeId(1), index: 0 },
             started: Moment(3),
             output,
+            numerics: None,
         };
         Entry { at: Moment(10), record: Record::UnitCommitted(commit) }
     }

@@ -92,6 +92,7 @@ fn creation(spec: Spec) -> Creation {
         test: None,
         problem: String::new(),
         code: None,
+        shards: None,
     };
     Creation {
         spec,

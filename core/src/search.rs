@@ -10,6 +10,7 @@ mod gp;
 mod grid;
 mod history;
 pub mod importance;
+mod lag;
 #[cfg(test)]
 mod learning_tests;
 mod linear;
@@ -35,6 +36,7 @@ pub use gp::Gp;
 pub(crate) use gp::{Progress, Standpoint};
 pub use grid::Grid;
 pub use history::{History, Measured, Outcome};
+pub use lag::{Adaptation, LagRule, lag_for_slots};
 pub use nsga2::Nsga2;
 pub use problem::Problem;
 pub use random::Random;

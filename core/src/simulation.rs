@@ -19,12 +19,14 @@ mod scenario;
 mod states;
 mod study;
 mod transfers;
+mod unequal;
 mod users;
 mod world;
 
 pub(crate) use crate::random::Random;
 pub use scenario::{Kills, MachineSpec, Scenario};
 pub use study::StudyPlan;
+pub use unequal::Unequal;
 
 use std::collections::VecDeque;
 use thiserror::Error;
@@ -85,6 +87,10 @@ pub struct Outcome {
     pub crashes: u64,
     /// Epochs that restarted programs trained again.
     pub repeated_epochs: u64,
+    /// Milliseconds of all attempts that ended or were stopped, at ordinary speed.
+    pub computed_millis: u64,
+    /// The part of them that was committed.
+    pub useful_millis: u64,
     /// Virtual time until the end of the last study, in milliseconds.
     pub millis: u64,
 }
@@ -109,6 +115,8 @@ impl std::ops::AddAssign for Outcome {
         self.abandoned += other.abandoned;
         self.crashes += other.crashes;
         self.repeated_epochs += other.repeated_epochs;
+        self.computed_millis += other.computed_millis;
+        self.useful_millis += other.useful_millis;
         self.millis += other.millis;
     }
 }

@@ -1,5 +1,8 @@
 //! Three hundred clusters, and the ones that once found a bug.
 
+#[path = "simulation_tests/unequal.rs"]
+mod unequal;
+
 use super::*;
 
 fn history(seed: u64) -> Outcome {
@@ -22,7 +25,7 @@ fn three_hundred_clusters_keep_every_promise() {
 
 /// Four nodes of one slot, one study whose units take 6 s, and nothing that goes wrong.
 fn calm(trials: u32, epochs: u32) -> Scenario {
-    let mut scenario = Scenario::draw(0);
+    let mut scenario = Scenario::draw_without_programs(0);
     let machine = MachineSpec { slots: 1, slowness: 1.0, joins_at: 0 };
     scenario.machines = vec![machine; 4];
     (scenario.voters, scenario.replicas) = (3, 2);
@@ -182,7 +185,8 @@ fn without_faults_programs_repeat_no_epoch_even_on_unequal_nodes_beside_another_
     ] {
         let mut scenario = calm(4, 2);
         scenario.machines.iter_mut().for_each(|machine| machine.slots = 3);
-        scenario.machines[0].slowness = 4.0;
+        // Programs leave a node that is twice as slow, at the cost of a restart.
+        scenario.machines[0].slowness = 1.5;
         let (other, program) = (scenario.studies[0].clone(), Some(Default::default()));
         scenario.studies.push(StudyPlan {
             trials: 24,

@@ -12,7 +12,7 @@ use crate::constraint::Constraint;
 use crate::models::Models;
 use crate::policy::Population;
 use crate::program::ProgramSpec;
-use crate::search::MAX_DIMENSIONS;
+use crate::search::{Adaptation, MAX_DIMENSIONS};
 use crate::space::Space;
 use crate::value::Config;
 use minicbor::{Decode, Encode};
@@ -61,6 +61,24 @@ pub struct Spec {
     #[n(11)]
     #[serde(skip)]
     pub program: Option<ProgramSpec>,
+    /// `None` for the defaults.
+    #[n(12)]
+    #[serde(skip)]
+    pub scheduling: Option<Scheduling>,
+}
+
+/// Which nodes of a cluster a study uses, and how.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Scheduling {
+    /// Built-in models run only on nodes with this kind of device.
+    #[n(0)]
+    pub device: Option<String>,
+    /// Built-in models run on nodes of every numerics class, and are not bit-reproducible.
+    #[n(1)]
+    pub mixed_numerics: bool,
+    /// Slow units get no backup attempts.
+    #[n(2)]
+    pub no_backups: bool,
 }
 
 /// Ranks a trial by how it finishes. Completed trials then rank before those that were cut short.
@@ -90,6 +108,7 @@ impl Spec {
             ranking: None,
             keep: None,
             program: None,
+            scheduling: None,
         }
     }
 
@@ -114,6 +133,21 @@ impl Spec {
     /// See [`ProgramSpec::keeps_slots`].
     pub fn keeps_slots(&self) -> bool {
         self.program.as_ref().is_some_and(|program| program.keeps_slots)
+    }
+
+    /// Whether it runs on nodes of every numerics class. Users' programs bring their own numerics.
+    pub fn runs_in_any_class(&self) -> bool {
+        self.program.is_some() || self.scheduling.as_ref().is_some_and(|it| it.mixed_numerics)
+    }
+
+    /// The kind of device that its nodes must have, if any.
+    pub fn device(&self) -> Option<&str> {
+        self.scheduling.as_ref()?.device.as_deref()
+    }
+
+    /// Whether slow units get backup attempts.
+    pub fn speculates(&self) -> bool {
+        self.scheduling.as_ref().is_none_or(|it| !it.no_backups)
     }
 
     /// All objectives, the first first.
@@ -153,6 +187,10 @@ pub struct Search {
     /// Results of earlier studies.
     #[n(8)]
     pub known: Vec<Known>,
+    /// `None` for samplers that are not adaptive, and for studies that predate it.
+    #[n(9)]
+    #[serde(skip)]
+    pub adaptation: Option<Adaptation>,
 }
 
 impl Search {
@@ -168,12 +206,12 @@ impl Search {
             shaping: BTreeSet::new(),
             first: Vec::new(),
             known: Vec::new(),
+            adaptation: None,
         }
     }
 }
 
-/// How many of the newest trials a proposal does not rest on, unless it is said otherwise. Measured:
-/// twice as many cost a search half of what it finds, and fewer leave slots idle.
+/// The lag of a search that is built without a study file, and the least default with halving.
 pub const LAG: u32 = 8;
 
 /// The samplers.
@@ -431,6 +469,10 @@ pub struct Budget {
     /// A trial fails once it has trained for so many seconds.
     #[n(6)]
     pub trial_timeout_seconds: Option<u64>,
+    /// A fixed lag that has replaced the study's own rule.
+    #[n(7)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<u32>,
 }
 
 impl Budget {
@@ -444,6 +486,7 @@ impl Budget {
             target: None,
             stall_seconds: STALL_SECONDS,
             trial_timeout_seconds: None,
+            lag: None,
         }
     }
 }

@@ -1,14 +1,19 @@
 //! A study as the journal tells it: a fold over records and nothing else.
 //! A record that contradicts the records before it is refused and named, never half applied.
 
+mod health;
 mod outcomes;
 pub mod standings;
 mod summary;
 
+pub use health::Health;
+
+use crate::hop;
 use crate::ids::{Digest, Epoch, Moment, NodeId, Term, TrialId};
 use crate::policy::Population;
+use crate::program::History;
 use crate::record::{Commit, Conclusion, Creation, Decision, Entry, Pause, Record};
-use crate::spec::Budget;
+use crate::spec::{Budget, Spec};
 use crate::trial::{Best, Trial};
 use crate::unit::{Failure, Step};
 use crate::value::Config;
@@ -61,6 +66,10 @@ pub struct Study {
     pub numerics: Vec<Digest>,
     /// For each of `numerics`, how many units were committed before it.
     pub numerics_since: Vec<u64>,
+    /// Further classes whose nodes have computed units, in a study that may use any.
+    pub other_numerics: BTreeSet<Digest>,
+    /// Which nodes fail where others succeed.
+    pub health: Health,
     /// How many units were committed, those rolled back included.
     pub commits: u64,
     /// Running time so far: interruptions and pauses do not count.
@@ -69,6 +78,8 @@ pub struct Study {
     pub compute_millis: u64,
     /// Configurations to be tried before the sampler proposes any.
     pub enqueued: VecDeque<Config>,
+    /// The keys of the requests that have changed its budget or enqueued a configuration.
+    pub idempotency_keys: BTreeSet<Digest>,
     /// How many trials there are whose configurations somebody wanted.
     pub wanted: u32,
     /// Recorded epochs that were trained again, after a restart or a rollback.
@@ -79,6 +90,10 @@ pub struct Study {
     pub(crate) top: Vec<TrialId>,
     /// See [`Conclusion::Misread`].
     pub(crate) is_misread: bool,
+    /// The number of trials when the study last ended.
+    ended_with: usize,
+    /// See [`Study::fails_always`].
+    fails_always: bool,
     /// What trials came to at each epoch, from the first.
     standings: Vec<Standings>,
     /// The last units that were lost, the oldest first.
@@ -87,16 +102,20 @@ pub struct Study {
     best: Option<(TrialId, Best)>,
     /// The moment of the last record that counts for `active_millis`.
     clock: Option<Moment>,
+    /// With shards: the partitions at which consecutive trials start their cycle.
+    starts: Vec<u32>,
+    /// What the last proposal before a change of the lag rested on. Later ones do not forget it.
+    rested_on: u32,
 }
 
 /// A record that cannot follow the records before it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Contradiction {
     /// The journal does not begin with the study's creation, or has a second one.
-    #[error("a journal begins with one StudyCreated record, and has no other")]
+    #[error("a journal must start with a StudyCreated record and contain no other")]
     Creation,
     /// Terms must rise.
-    #[error("{found} began after {current}")]
+    #[error("{found} started after {current}")]
     Term {
         /// The term in force.
         current: Term,
@@ -115,7 +134,7 @@ pub enum Contradiction {
     #[error("{0} does not exist")]
     UnknownTrial(TrialId),
     /// The record does not fit the trial's progress.
-    #[error("{what} does not fit: {why}")]
+    #[error("{what} is invalid: {why}")]
     Progress {
         /// The record, in words.
         what: String,
@@ -130,9 +149,13 @@ pub enum Contradiction {
 impl Study {
     /// A study that has just been created.
     pub fn new(creation: Creation) -> Self {
+        let shards = creation.manifest.shards.as_ref();
         Self {
+            starts: shards.map_or(Vec::new(), |it| hop::spread_starts(it.partitions.len() as u32)),
             enqueued: creation.spec.search.first.iter().cloned().collect(),
+            idempotency_keys: BTreeSet::new(),
             wanted: 0,
+            rested_on: 0,
             repeated_epochs: 0,
             warnings: BTreeMap::new(),
             top: Vec::new(),
@@ -143,6 +166,10 @@ impl Study {
             term: Term(0),
             numerics: Vec::new(),
             numerics_since: Vec::new(),
+            other_numerics: BTreeSet::new(),
+            health: Health::default(),
+            ended_with: 0,
+            fails_always: false,
             commits: 0,
             active_millis: 0,
             compute_millis: 0,
@@ -184,6 +211,29 @@ impl Study {
     /// The number of partitions.
     pub fn partitions(&self) -> u32 {
         self.creation.manifest.partitions.len() as u32
+    }
+
+    /// What a trial may do next: see [`hop::open_steps`].
+    pub fn open_steps(&self, trial: &Trial) -> Vec<Step> {
+        let start = self.starts.get(trial.id.0 as usize % self.starts.len().max(1));
+        let start = start.map_or(trial.id, |partition| TrialId(*partition));
+        hop::open_steps(self.creation.spec.order, start, &trial.visited, self.partitions())
+    }
+
+    /// What a class or function is told before a trial's next unit.
+    pub fn history(&self, trial: &Trial) -> Option<History> {
+        if self.creation.spec.program.is_none() || !trial.visited.is_empty() {
+            return None;
+        }
+        let donor = trial.from.filter(|_| trial.results.is_empty()).and_then(|it| self.trial(it.0));
+        let mut results = donor.unwrap_or(trial).results.iter().rev();
+        let previous = results.find(|result| result.epoch.0 + 1 == trial.epoch.0);
+        let previous = previous.filter(|_| !self.creation.spec.keeps_slots());
+        let history = History {
+            metrics: previous.map(|result| result.metrics.clone()),
+            donor: donor.map(|donor| donor.config.clone()),
+        };
+        Some(history).filter(|it| *it != History::default())
     }
 
     /// The trial of this number.
@@ -278,14 +328,25 @@ impl Study {
             Record::TrialProposed { trial, config, from } => {
                 self.propose(*trial, config, *from)?;
             }
-            Record::ConfigEnqueued { config } => self.enqueued.push_back(config.clone()),
-            Record::BudgetChanged { budget } => self.change_budget(*budget),
+            Record::ConfigEnqueued { config, key } => {
+                self.idempotency_keys.extend(key);
+                self.enqueued.push_back(config.clone());
+            }
+            Record::BudgetChanged { budget, key } => {
+                self.idempotency_keys.extend(key);
+                self.change_budget(*budget);
+            }
             Record::UnitCommitted(commit) => self.commit(commit)?,
             Record::EpochDecided { trial, epoch, decision } => {
                 self.decide(*trial, *epoch, *decision)?
             }
-            Record::UnitFailed { unit, fence, failure, others, .. } => {
-                self.live(unit.trial, record)?.fail(*unit, *fence, failure, *others);
+            Record::UnitFailed { unit, fence, slot, failure, others } => {
+                let trial = self.live(unit.trial, record)?;
+                trial.fail(*unit, *fence, failure, *others);
+                if failure.may_be_the_nodes() {
+                    trial.fail_on(*unit, slot.node);
+                    self.health.failed(slot.node, *unit, failure);
+                }
             }
             Record::TrialRolledBack { trial, epoch, visited } => {
                 self.roll_back(*trial, *epoch, *visited, record)?;
@@ -293,12 +354,15 @@ impl Study {
             Record::TrialEnded { trial, end } => {
                 self.live(*trial, record)?.finish(end.clone());
                 self.rank_ended(*trial);
+                self.health.trial_ended(*trial);
+                self.fails_always = self.has_only_one_error();
             }
             Record::TrialRetried { trial } => self.retry(*trial)?,
             Record::StudyPaused { cause } => self.phase = Phase::Paused(cause.clone()),
             Record::StudyResumed => self.phase = Phase::Running,
             Record::StudyEnded { cause } => {
                 self.phase = Phase::Ended(*cause);
+                self.ended_with = self.trials.len();
                 self.unpin(Epoch(u32::MAX));
                 if *cause == Conclusion::Misread {
                     self.discard_all_results();
@@ -325,7 +389,7 @@ impl Study {
                 let state = pinned.into_iter().flatten().find(|it| it.epoch == epoch).copied();
                 let state = state.ok_or_else(|| Contradiction::Progress {
                     what: format!("{id} after {epoch} of {donor}"),
-                    why: "nobody may go on from there".to_owned(),
+                    why: "that checkpoint is not pinned for cloning".to_owned(),
                 })?;
                 Trial::after(id, config.clone(), donor, state)
             }
@@ -345,9 +409,27 @@ impl Study {
         pinned.for_each(|trial| trial.unpin(through));
     }
 
+    /// How many trials, from the first on, the proposal of `trial` rests on if it is past the design.
+    pub(crate) fn rests_on(&self, trial: u32) -> u32 {
+        let Spec { search, budget, .. } = &self.creation.spec;
+        let changed = budget.lag.map(|lag| trial.saturating_sub(lag));
+        changed.unwrap_or_else(|| search.rests_on(trial)).max(self.rested_on)
+    }
+
+    /// How many trials the lag lets run at once at present; `None` without a limit.
+    pub fn lag_limit(&self) -> Option<u32> {
+        let Spec { search, budget, .. } = &self.creation.spec;
+        let lag = search.lag_at(self.trials.len() as u32)?;
+        Some(budget.lag.unwrap_or(lag).saturating_add(1))
+    }
+
     /// A study that has ended goes on if the budget leaves it something to do, and so do its trials
     /// that have come to the end of theirs.
     fn change_budget(&mut self, budget: Budget) {
+        let (search, trials) = (&self.creation.spec.search, self.trials.len());
+        if trials > 0 && search.known.len() + trials > search.design() {
+            self.rested_on = self.rests_on(trials as u32 - 1);
+        }
         self.creation.spec.budget = budget;
         let population = Population::of(&self.creation.spec);
         for trial in &mut self.trials {
@@ -358,7 +440,7 @@ impl Study {
         }
         let left = self.active().next().is_some() || (self.trials.len() as u64) < self.trials_max();
         if matches!(self.phase, Phase::Ended(_)) && left {
-            self.phase = Phase::Running;
+            (self.phase, self.fails_always) = (Phase::Running, false);
         }
     }
 
@@ -401,6 +483,9 @@ impl Study {
             self.standings.resize_with(epochs, Standings::default);
             self.standings[epoch.0 as usize - 1].add(standing, objective.direction);
         }
+        self.health.succeeded(commit.slot.node, commit.unit, spec.keeps_slots());
+        self.other_numerics.extend(commit.numerics);
+        self.fails_always &= !self.health.has_result();
         self.commits += 1;
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         self.note_program_output(commit);
@@ -418,7 +503,7 @@ impl Study {
         if !trial.undecided || trial.epoch != epoch {
             return Err(Contradiction::Progress {
                 what: format!("decision on {id} {epoch}"),
-                why: format!("the trial is in {} and waits for no decision", trial.epoch),
+                why: format!("the trial is in {} and is not waiting for a decision", trial.epoch),
             });
         }
         trial.decide(decision);
@@ -437,7 +522,7 @@ impl Study {
         if !trial.can_roll_back(epoch, visited, partitions) {
             return Err(Contradiction::Progress {
                 what: format!("roll-back of {id} to {epoch} after {visited} partitions"),
-                why: "no checkpoint of that progress is kept".to_owned(),
+                why: "no checkpoint is kept for that point".to_owned(),
             });
         }
         let undone = trial.results.iter().filter(|result| result.epoch >= epoch).count();

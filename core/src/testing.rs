@@ -21,6 +21,7 @@ pub(crate) fn creation(trials: u32, epochs: u32, partitions: u32) -> Creation {
         test: None,
         problem: String::new(),
         code: None,
+        shards: None,
     };
     Creation {
         spec,
@@ -85,7 +86,14 @@ pub(crate) fn proposed(trial: u32) -> Record {
 /// A commit from slot 1.0 in term 1.
 pub(crate) fn committed(unit: Unit, state: Digest, loss: f64) -> Record {
     let (fence, slot, started) = (fence(1, 1), slot(1, 0), Moment(0));
-    Record::UnitCommitted(Commit { unit, fence, slot, started, output: output(state, loss) })
+    Record::UnitCommitted(Commit {
+        unit,
+        fence,
+        slot,
+        started,
+        output: output(state, loss),
+        numerics: None,
+    })
 }
 
 pub(crate) fn decided(trial: u32, epoch: u32, decision: Decision) -> Record {

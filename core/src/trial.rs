@@ -13,7 +13,7 @@ use crate::study::standings::Standing;
 use crate::trouble::{Others, Trouble};
 use crate::unit::{Failure, Metrics, Step, Unit};
 use crate::value::Config;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many of its newest checkpoints a trial remembers; the leader decides which of them are kept.
 const RECENT: usize = 8;
@@ -91,6 +91,10 @@ pub struct Trial {
     pub troubles: BTreeMap<Unit, Trouble>,
     /// The newest failed try: those up to it are overtaken.
     pub failed: Option<Fence>,
+    /// The attempt that was last lost with its node. If it is also `failed`, it may still be running.
+    pub(crate) lost: Option<Fence>,
+    /// The unit that has last failed with an error that may be the node's, and where it has.
+    pub(crate) failed_on: Option<(Unit, BTreeSet<NodeId>)>,
     /// The newest state ever committed: what the trial ends with.
     pub last_state: Option<Digest>,
     /// How its program finished, once it has.
@@ -129,6 +133,8 @@ impl Trial {
             decided: Epoch(0),
             troubles: BTreeMap::new(),
             failed: None,
+            lost: None,
+            failed_on: None,
             last_state: None,
             exit: None,
             compute_millis: 0,
@@ -189,7 +195,7 @@ impl Trial {
             return Some(format!("the trial is in {}", self.epoch));
         }
         if self.undecided {
-            return Some(format!("{} waits for a decision", self.epoch));
+            return Some(format!("{} is waiting for a decision", self.epoch));
         }
         match unit.step {
             Step::Validate if !self.is_at_boundary(partitions) => {
@@ -199,7 +205,7 @@ impl Trial {
                 Some(format!("there are only {partitions} partitions"))
             }
             Step::Train(partition) if self.visited.contains(&partition) => {
-                Some("it is committed already".to_owned())
+                Some("it is already committed".to_owned())
             }
             _ => None,
         }
@@ -213,6 +219,7 @@ impl Trial {
     /// Takes in a result that [`Trial::objection`] has no objection to.
     pub(crate) fn commit(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
         self.troubles.remove(&commit.unit);
+        self.failed_on.take_if(|(unit, _)| *unit == commit.unit);
         self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
         match commit.unit.step {
             Step::Train(partition) => self.commit_training(partition, commit),
@@ -356,6 +363,7 @@ impl Trial {
         }
         self.earlier = Default::default();
         self.troubles = BTreeMap::new();
+        self.failed_on = None;
     }
 
     /// Whether the trial has ended and would go on if it had so many epochs.
@@ -386,6 +394,12 @@ impl Trial {
     pub(crate) fn fail(&mut self, unit: Unit, fence: Fence, failure: &Failure, others: Others) {
         self.troubles.entry(unit).or_default().add(failure, others);
         self.failed = self.failed.max(Some(fence));
+        self.lost = (*failure == Failure::TrainerLost).then_some(fence);
+    }
+
+    pub(crate) fn fail_on(&mut self, unit: Unit, node: NodeId) {
+        self.failed_on.take_if(|(before, _)| *before != unit);
+        self.failed_on.get_or_insert((unit, BTreeSet::new())).1.insert(node);
     }
 
     /// How often in a row a unit of it has failed that is still to be done: of several, the one that
@@ -408,6 +422,7 @@ impl Trial {
     /// its state is kept apart from the trial's own checkpoints. Of those before it only
     /// what the epoch began with is left.
     pub(crate) fn roll_back(&mut self, epoch: Epoch, visited: u32) {
+        self.lost = None;
         let kept = |c: &Checkpoint| (c.epoch, c.visited) <= (epoch, visited);
         self.checkpoints.retain(kept);
         // Whether others before are still kept is not known here; what this epoch began with is.

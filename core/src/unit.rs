@@ -90,7 +90,7 @@ pub enum Failure {
     #[n(0)]
     Diverged(#[n(0)] String),
     /// The model refuses its configuration or its data, or the user's program has failed by itself. The same
-    /// again would give the same.
+    /// again on that node would give the same.
     #[n(1)]
     Refused(#[n(0)] String),
     /// The model's code panicked.
@@ -135,6 +135,23 @@ pub enum Failure {
     CodeChanged(#[n(0)] String),
 }
 
+const TIMEOUT: &str = "exceeded budget.trial_timeout of ";
+
+impl Failure {
+    pub(crate) fn timeout(seconds: u64) -> Self {
+        Failure::Refused(format!("{TIMEOUT}{seconds}s"))
+    }
+
+    /// Whether the model's code has failed in a way that the node's environment can cause.
+    pub(crate) fn may_be_the_nodes(&self) -> bool {
+        match self {
+            Failure::Refused(detail) => !detail.starts_with(TIMEOUT),
+            Failure::Panicked(_) | Failure::Program(_) | Failure::Hung(_) => true,
+            _ => false,
+        }
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -146,12 +163,12 @@ impl fmt::Display for Failure {
             Failure::Program(detail) => write!(f, "its program failed: {detail}"),
             Failure::TrainerLost => f.write_str("its trainer was lost"),
             Failure::StorageFull(detail) => write!(f, "its checkpoint cannot be stored: {detail}"),
-            Failure::StorageBroken(detail) => write!(f, "its storage does not work: {detail}"),
+            Failure::StorageBroken(detail) => write!(f, "its storage failed: {detail}"),
             Failure::StateUnusable { state, detail } => {
                 write!(f, "checkpoint {state} is unusable: {detail}")
             }
             Failure::DataUnusable(detail) => write!(f, "its data is unusable: {detail}"),
-            Failure::Stopped => f.write_str("it was told to stop"),
+            Failure::Stopped => f.write_str("it was stopped"),
             Failure::Hung(detail) => write!(f, "it hung: {detail}"),
         }
     }

@@ -77,7 +77,7 @@ impl Value {
             Value::Bool(_) => "true or false",
             Value::Int(_) => "an integer",
             Value::Float(_) => "a number",
-            Value::Text(_) => "a text",
+            Value::Text(_) => "a string",
             Value::List(_) => "a list",
             Value::Null => "null",
         }

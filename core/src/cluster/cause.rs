@@ -48,6 +48,11 @@ pub enum Cause {
     },
     /// No node runs programs and has the resources of one trial.
     NoResources,
+    /// What is left to do needs a node that is quarantined.
+    Quarantined {
+        /// The quarantined nodes.
+        nodes: Vec<String>,
+    },
     /// Nodes cannot store checkpoints.
     NoSpace {
         /// The nodes.
@@ -94,6 +99,7 @@ impl Cause {
             Cause::NoNodeOfClass { .. } => "no_node_of_class",
             Cause::NoOpenNode { .. } => "no_open_node",
             Cause::NoSpace { .. } => "no_space",
+            Cause::Quarantined { .. } => "quarantined",
             Cause::NoResources => "no_resources",
             Cause::NoFreeSlot { .. } => "no_free_slot",
             Cause::UnitsLost { .. } => "units_lost",
@@ -107,7 +113,7 @@ impl Cause {
             Cause::NoMajority { missing, .. } => missing.clone(),
             Cause::DataLost { there, away, .. } => [&there[..], away].concat(),
             Cause::NoOpenNode { draining, silent } => [&draining[..], silent].concat(),
-            Cause::NoSpace { nodes, .. } => nodes.clone(),
+            Cause::NoSpace { nodes, .. } | Cause::Quarantined { nodes } => nodes.clone(),
             Cause::SlowUnit { node, .. } => vec![node.clone()],
             _ => Vec::new(),
         }
@@ -118,18 +124,16 @@ impl Cause {
         match self {
             Cause::NoMajority { missing, .. } => {
                 format!(
-                    "start {}, with the data that they have; if that is permanently lost, \
-                     `wallaby recover --help` explains how to continue without it",
+                    "start {}, with the existing data; if that is permanently lost, `wallaby \
+                     recover --help` explains how to continue without it",
                     together(missing, "or")
                 )
             }
             Cause::DataLost { away, .. } if !away.is_empty() => format!(
-                "start {}, or submit the study again: that brings lost data back",
+                "start {}, or submit the study again to restore the lost data",
                 together(away, "and")
             ),
-            Cause::DataLost { .. } => {
-                "submit the study again: that brings lost data back".to_owned()
-            }
+            Cause::DataLost { .. } => "submit the study again to restore the lost data".to_owned(),
             Cause::NoRoomForData { .. } => {
                 "free some space on a node, or add a node with more".to_owned()
             }
@@ -141,9 +145,12 @@ impl Cause {
             Cause::NoResources => {
                 "start a node with `node.python` and the [resources] of the study".to_owned()
             }
-            Cause::NoOpenNode { .. } => "add a node, or start one again".to_owned(),
+            Cause::Quarantined { .. } => {
+                "fix the error there, then `wallaby resume` the study; or add a node".to_owned()
+            }
+            Cause::NoOpenNode { .. } => "add a node, or restart one".to_owned(),
             Cause::NoSpace { .. } => {
-                "free some space there; the nodes try again by themselves, and `wallaby resume` \
+                "free some space there; the nodes retry automatically, and `wallaby resume` \
                  continues a paused study"
                     .to_owned()
             }
@@ -151,12 +158,15 @@ impl Cause {
                 format!("`wallaby priority {study} N` gives it a larger share; or add a node")
             }
             Cause::UnitsLost { .. } => {
-                "look in the logs of the nodes why they ended; a model that is too large for their \
-                 memory takes them down"
+                "check the node logs for why they exited; a model that is too large for their \
+                 memory crashes them"
                     .to_owned()
             }
             Cause::SlowUnit { node, .. } => {
-                format!("look what else {node} does; a unit that makes no progress is given up")
+                format!(
+                    "check what else is running on {node}; a unit that makes no progress is \
+                     aborted"
+                )
             }
         }
     }
@@ -167,38 +177,44 @@ impl fmt::Display for Cause {
         match self {
             Cause::NoMajority { voters, missing } => {
                 let (there, missing) = (voters - missing.len(), together(missing, "and"));
-                write!(f, "only {there} of {voters} voters are there, without {missing}")
+                write!(f, "only {there} of {voters} voters are online, missing {missing}")
             }
             Cause::DataLost { data, there, away } => {
                 write!(f, "no readable copy of {}", together(data, "and"))?;
                 let damaged = |f: &mut fmt::Formatter<'_>| {
-                    write!(f, "what {} had is corrupt or gone", together(there, "and"))
+                    write!(f, "the copy on {} is corrupt or missing", together(there, "and"))
                 };
                 match (there.is_empty(), away.is_empty()) {
                     (true, true) => Ok(()),
                     (false, true) => write!(f, ": ").and_then(|()| damaged(f)),
-                    (true, false) => write!(f, ": {}", are(away, "away")),
+                    (true, false) => write!(f, ": {}", are(away, "offline")),
                     (false, false) => {
-                        write!(f, ": {}, and ", are(away, "away")).and_then(|()| damaged(f))
+                        write!(f, ": {}, and ", are(away, "offline")).and_then(|()| damaged(f))
                     }
                 }
             }
             Cause::NoRoomForData { data, bytes, room } => write!(
                 f,
-                "{data} has {bytes} bytes, and no node that can compute the study has disk space for more than {room}"
+                "{data} has {bytes} bytes, and no node that can run the study has disk space for \
+                 more than {room}"
             ),
             Cause::NoNodeOfClass { class, others } => {
                 let class = &class.to_string()[..8];
-                write!(f, "no node of numerics class {class} is there, {others} of others are")
+                write!(
+                    f,
+                    "no live node has numerics class {class} (live nodes of other classes: \
+                     {others})"
+                )
             }
             Cause::NoOpenNode { draining, silent } => {
-                let leaving = (!draining.is_empty()).then(|| are(draining, "about to leave"));
-                let silent = (!silent.is_empty()).then(|| are(silent, "silent"));
+                let leaving = (!draining.is_empty()).then(|| are(draining, "draining"));
+                let silent = (!silent.is_empty()).then(|| are(silent, "unresponsive"));
                 let why: Vec<String> = leaving.into_iter().chain(silent).collect();
                 let why =
                     if why.is_empty() { "none has a slot".to_owned() } else { why.join(", ") };
-                write!(f, "no node takes units: {why}")
+                write!(f, "no node accepts units: {why}")
             }
+            Cause::Quarantined { nodes } => f.write_str(&are(nodes, "quarantined")),
             Cause::NoResources => f.write_str("no live node has the resources for one trial"),
             Cause::NoSpace { nodes, said } => {
                 write!(f, "no space on {} ({said})", together(nodes, "and"))
@@ -208,10 +224,14 @@ impl fmt::Display for Cause {
                     others.iter().map(|(name, weight)| format!("{name} (priority {weight})"));
                 let others: Vec<String> = others.collect();
                 let others = together(&others, "and");
-                write!(f, "all slots work for {others}; this study has priority {priority}")
+                write!(f, "all slots are used by {others}; this study has priority {priority}")
             }
             Cause::UnitsLost { trial, losses } => {
-                write!(f, "a unit of {trial} was lost {losses} times in a row with what ran it")
+                write!(
+                    f,
+                    "a unit of {trial} was lost {losses} times in a row along with its trainer \
+                     or node"
+                )
             }
             Cause::SlowUnit { unit, node, millis, usual_millis } => {
                 let seconds = |millis: &u64| *millis as f64 / 1000.0;
@@ -260,12 +280,13 @@ mod tests {
         };
         assert_eq!(
             lost(&["a", "b"], &[]),
-            "no readable copy of partition 3: what a and b had is corrupt or gone"
+            "no readable copy of partition 3: the copy on a and b is corrupt or missing"
         );
-        assert_eq!(lost(&[], &["a"]), "no readable copy of partition 3: a is away");
+        assert_eq!(lost(&[], &["a"]), "no readable copy of partition 3: a is offline");
         assert_eq!(
             lost(&["c"], &["a", "b"]),
-            "no readable copy of partition 3: a and b are away, and what c had is corrupt or gone"
+            "no readable copy of partition 3: a and b are offline, and the copy on c is corrupt or \
+             missing"
         );
     }
 

@@ -5,8 +5,10 @@ mod classes;
 mod copies;
 mod drain;
 mod events;
+mod exclusions;
 mod garbage;
 mod host;
+mod in_place;
 mod led_study;
 mod left_out;
 mod nodes;
@@ -29,6 +31,8 @@ use crate::deadlines::Deadlines;
 use crate::engine::{Command, Event, Start, Try};
 use crate::ids::{Digest, Moment, NodeId, Seq, SlotId, Term};
 use crate::invariants::Violation;
+use crate::space::Space;
+use crate::spec::Spec;
 use crate::study::Study;
 use copies::Copies;
 use garbage::Garbage;
@@ -224,10 +228,12 @@ impl Coordinator {
         self.pending.is_empty() && self.decided.is_empty()
     }
 
-    /// Where data of these sizes would be placed now; the first holder of each blob is where to
-    /// bring it.
+    /// Where data of these sizes would be placed now, for a study of built-in models; the first holder
+    /// of each blob is where to bring it.
     pub fn plan(&self, sizes: &[u64]) -> Placement {
-        placement::place(sizes, &self.rooms(&self.numerics), self.replicas)
+        let spec = &Spec::new("", Space::default(), 1, 1);
+        let class = self.largest_class(spec).unwrap_or(self.numerics);
+        placement::place(sizes, &self.rooms(spec, class), self.replicas)
     }
 
     /// Nodes that are there and have a blob; those that are silent last.
@@ -286,7 +292,9 @@ impl Coordinator {
 
     fn lead(&mut self, id: StudyId, study: LedStudy) {
         // A study stays in its class while it can: only there are its results bit-identical.
-        let class = study.study().numerics.last().copied().unwrap_or(self.numerics);
+        let class = study.study().numerics.last().copied();
+        let class = class.or_else(|| self.largest_class(&study.study().creation.spec));
+        let class = class.unwrap_or(self.numerics);
         self.lead_in(class, id, study);
     }
 
@@ -418,6 +426,7 @@ impl Coordinator {
         if let (None, Some(violation)) = (&self.violation, engine.violation()) {
             self.violation = Some(violation.clone());
         }
+        self.note_exclusions(id);
         self.studies.retire(id);
         for command in commands {
             match command {

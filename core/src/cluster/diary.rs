@@ -3,11 +3,12 @@
 //! newest [`ENTRIES_MAX`] are kept. What may become an entry is decided in `coordinator/notes.rs`.
 //!
 //! To add something that can happen: a variant of [`Happening`], its word in [`Happening::kind`],
-//! its sentence in [`fmt::Display`].
+//! its sentence in [`fmt::Display`], and what older releases read in `Happening::stand_in`.
 
 use super::user::Rights;
 use crate::ids::{Moment, NodeId, Term};
-use minicbor::{Decode, Encode};
+use minicbor::encode::{self, Write};
+use minicbor::{Decode, Decoder, Encode, Encoder, decode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -226,9 +227,57 @@ pub enum Happening {
         #[n(0)]
         study: String,
     },
+    /// A node fails a study where others succeed, and gets no more of its units.
+    #[n(17)]
+    NodeQuarantined {
+        /// The study's name.
+        #[n(0)]
+        study: String,
+        /// The node's name.
+        #[n(1)]
+        name: String,
+        /// Its latest error.
+        #[n(2)]
+        error: String,
+    },
+    /// A quarantine has ended.
+    #[n(18)]
+    NodeReadmitted {
+        /// The study's name.
+        #[n(0)]
+        study: String,
+        /// The node's name.
+        #[n(1)]
+        name: String,
+    },
+    /// A study leaves out a node for being slow.
+    #[n(19)]
+    NodeSlow {
+        /// The study's name.
+        #[n(0)]
+        study: String,
+        /// The node's name.
+        #[n(1)]
+        name: String,
+        /// About how many times slower than others it is.
+        #[n(2)]
+        times: u32,
+    },
 }
 
 impl Happening {
+    /// What a release that predates this variant reads in its place; `None` for the older variants.
+    fn stand_in(&self) -> Option<Self> {
+        match self {
+            Happening::NodeQuarantined { study, .. }
+            | Happening::NodeReadmitted { study, .. }
+            | Happening::NodeSlow { study, .. } => {
+                Some(Happening::DataMoved { study: study.clone() })
+            }
+            _ => None,
+        }
+    }
+
     /// The word for it, for scripts.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -249,6 +298,9 @@ impl Happening {
             Happening::StudyEnqueued { .. } => "study-enqueued",
             Happening::StudyDeleted { .. } => "study-deleted",
             Happening::UserChanged { .. } => "user-changed",
+            Happening::NodeQuarantined { .. } => "node-quarantined",
+            Happening::NodeReadmitted { .. } => "node-readmitted",
+            Happening::NodeSlow { .. } => "node-slow",
         }
     }
 
@@ -259,6 +311,9 @@ impl Happening {
             | Happening::NodeLeft { name, .. }
             | Happening::NodeDrained { name }
             | Happening::LeaderElected { name, .. }
+            | Happening::NodeQuarantined { name, .. }
+            | Happening::NodeReadmitted { name, .. }
+            | Happening::NodeSlow { name, .. }
             | Happening::MemberChanged { name, .. } => Some(name),
             _ => None,
         }
@@ -277,6 +332,9 @@ impl Happening {
             | Happening::StudyNotTold { study, .. }
             | Happening::StudyLabelled { study }
             | Happening::StudyEnqueued { study }
+            | Happening::NodeQuarantined { study, .. }
+            | Happening::NodeReadmitted { study, .. }
+            | Happening::NodeSlow { study, .. }
             | Happening::StudyDeleted { study } => Some(study),
             _ => None,
         }
@@ -288,63 +346,111 @@ impl fmt::Display for Happening {
         match self {
             Happening::NodeJoined { name, .. } => write!(f, "node {name} has joined"),
             Happening::NodeLeft { name, why, .. } => match why {
-                Absence::Drained => write!(f, "node {name} has handed over and left"),
-                Absence::Ended => write!(f, "node {name} is gone: its process has ended"),
-                Absence::Silent => write!(f, "node {name} is gone: nothing is heard of it"),
-                Absence::Replaced => write!(f, "node {name} is gone: another node has its number"),
+                Absence::Drained => write!(f, "node {name} was drained and has left"),
+                Absence::Ended => write!(f, "node {name} is down: its process has exited"),
+                Absence::Silent => write!(f, "node {name} is down: it stopped responding"),
+                Absence::Replaced => write!(f, "node {name} is down: another node has its ID"),
             },
-            Happening::NodeDrained { name } => write!(f, "node {name} is to leave"),
+            Happening::NodeDrained { name } => write!(f, "node {name} is draining"),
             Happening::LeaderElected { name, term, .. } => {
-                write!(f, "node {name} leads, in {term}")
+                write!(f, "node {name} became the leader in {term}")
             }
             Happening::MemberChanged { name, change } => match change {
-                MemberChange::Promoted => write!(f, "node {name} votes from now on"),
-                MemberChange::Demoted => write!(f, "node {name} votes no more"),
-                MemberChange::Removed => write!(f, "node {name} is no member any more"),
+                MemberChange::Promoted => write!(f, "node {name} was promoted to voter"),
+                MemberChange::Demoted => write!(f, "node {name} was demoted to non-voter"),
+                MemberChange::Removed => write!(f, "node {name} was removed from the members"),
             },
-            Happening::DataMoved { study } => write!(f, "the data of {study} gets other places"),
+            Happening::DataMoved { study } => {
+                write!(f, "the data placement of {study} was changed")
+            }
             Happening::StudySubmitted { study } => write!(f, "{study} was submitted"),
             Happening::StudyPaused { study } => write!(f, "{study} was paused"),
             Happening::StudyResumed { study } => write!(f, "{study} was resumed"),
-            Happening::StudyExtended { study } => write!(f, "{study} got another budget"),
+            Happening::StudyExtended { study } => write!(f, "the budget of {study} was changed"),
             Happening::StudyCancelled { study } => write!(f, "{study} was cancelled"),
             Happening::StudyPrioritised { study, priority } => {
-                write!(f, "{study} got priority {priority}")
+                write!(f, "the priority of {study} was set to {priority}")
             }
             Happening::StudyNotTold { study, why } => {
                 write!(f, "run.webhook of {study} failed: {why}")
             }
-            Happening::StudyLabelled { study } => write!(f, "{study} got another label"),
-            Happening::StudyEnqueued { study } => write!(f, "{study} got a configuration to try"),
+            Happening::StudyLabelled { study } => write!(f, "the labels of {study} were changed"),
+            Happening::StudyEnqueued { study } => {
+                write!(f, "a configuration was enqueued for {study}")
+            }
+            Happening::NodeQuarantined { study, name, error } => {
+                write!(f, "node {name} is quarantined for {study}: {error}")
+            }
+            Happening::NodeReadmitted { study, name } => {
+                write!(f, "node {name} is no longer quarantined for {study}")
+            }
+            Happening::NodeSlow { study, name, times } => {
+                write!(f, "node {name} is about {times} times slower than others for {study}")
+            }
             Happening::StudyDeleted { study } => write!(f, "{study} was deleted"),
             Happening::UserChanged { name, rights: Some(rights) } => {
                 write!(f, "{name} has the role {rights}")
             }
             Happening::UserChanged { name, rights: None } => {
-                write!(f, "{name} is no user any more")
+                write!(f, "user {name} was removed")
             }
         }
     }
 }
 
 /// An entry of the diary.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// Entries are numbered from 0, without gaps.
-    #[n(0)]
     pub number: u64,
     /// When it happened, on the leader's clock.
-    #[n(1)]
     pub at: Moment,
     /// What happened.
-    #[n(2)]
     pub what: Happening,
     /// Who asked for it, if it was asked for.
-    #[n(3)]
     pub by: Option<Author>,
     /// How often the same had happened shortly before without an entry of its own.
-    #[n(4)]
     pub repeats: u32,
+}
+
+/// An [`Entry`] as it is stored. A reader skips an unknown field, but fails on an unknown variant, so a
+/// newer [`Happening`] goes into a field of its own.
+#[derive(Encode, Decode)]
+struct Stored {
+    #[n(0)]
+    number: u64,
+    #[n(1)]
+    at: Moment,
+    #[n(2)]
+    what: Happening,
+    #[n(3)]
+    by: Option<Author>,
+    #[n(4)]
+    repeats: u32,
+    #[n(5)]
+    newer: Option<Happening>,
+}
+
+impl<C> Encode<C> for Entry {
+    fn encode<W: Write>(
+        &self,
+        to: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), encode::Error<W::Error>> {
+        let Self { number, at, what, by, repeats } = self.clone();
+        let (what, newer) = match what.stand_in() {
+            Some(older) => (older, Some(what)),
+            None => (what, None),
+        };
+        Stored { number, at, what, by, repeats, newer }.encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Entry {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let Stored { number, at, what, by, repeats, newer } = Stored::decode(from, context)?;
+        Ok(Self { number, at, what: newer.unwrap_or(what), by, repeats })
+    }
 }
 
 /// The newest entries.

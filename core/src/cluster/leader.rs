@@ -308,6 +308,7 @@ mod tests {
             draining: false,
             told: Vec::new(),
             capacity: None,
+            device: None,
         };
         let news = News::Report { report: Box::new(report), more: false };
         leader.hear(now, &first, Term(1), news);

@@ -199,6 +199,10 @@ pub struct Report {
     #[n(9)]
     #[serde(skip)]
     pub capacity: Option<Capacity>,
+    /// The kind of its device, as in `run.device`.
+    #[n(10)]
+    #[serde(skip)]
+    pub device: Option<String>,
 }
 
 impl Letter {

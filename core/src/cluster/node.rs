@@ -31,6 +31,8 @@ pub struct About {
     pub blobs_a_letter: usize,
     /// What it offers to users' programs; `None` if it runs none.
     pub capacity: Option<Capacity>,
+    /// The kind of its device, as in `run.device`; `None` in a local run, which has no choice.
+    pub device: Option<String>,
 }
 
 /// A blob that is here now.
@@ -329,6 +331,7 @@ impl Node {
             draining: self.draining,
             told,
             capacity: self.about.capacity,
+            device: self.about.device.clone(),
         };
         let more = parts.len() > 0;
         self.tell(News::Report { report: Box::new(report), more });

@@ -23,6 +23,7 @@ impl Script {
             numerics: Digest([7; 32]),
             blobs_a_letter: 2,
             capacity: None,
+            device: None,
         };
         let mut script =
             Self { node: Node::new(about, Vec::new()), leader: Life::new("leader", 1), millis: 0 };
@@ -66,7 +67,14 @@ impl Script {
 }
 
 fn start(attempt: Try) -> Start {
-    Start { attempt, source: None, config: Config::new(), closes_epoch: false, epochs: None }
+    Start {
+        attempt,
+        source: None,
+        config: Config::new(),
+        closes_epoch: false,
+        epochs: None,
+        history: None,
+    }
 }
 
 /// The `number`th try in slot 0, of another trial each time.
@@ -180,6 +188,7 @@ fn a_report_comes_in_parts_and_forgets_no_result() {
         draining: false,
         told: vec![(STUDY, finished(unit(1)))],
         capacity: None,
+        device: None,
     };
     let first = News::Report { report: Box::new(report), more: true };
     let second = News::Holds { blobs: vec![(Digest([9; 32]), Stamp(1))], more: false };

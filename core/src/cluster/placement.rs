@@ -92,7 +92,10 @@ pub(super) fn repair(
             let fits =
                 |(node, room): &(&NodeId, &u64)| !holders.contains(node) && **room >= cost(**node);
             let free = left.iter().filter(fits).map(|(node, _)| *node);
-            let least = free.min_by_key(|node| (load[node] * 1000 / slots[node], *node));
+            // A partition without a holder is usable at once on a node that has it.
+            let delays = |node: NodeId| living == 0 && !holds(at, node);
+            let least =
+                free.min_by_key(|node| (delays(*node), load[node] * 1000 / slots[node], *node));
             let Some(node) = least else { break };
             *load.entry(node).or_default() += 1;
             left.entry(node).and_modify(|room| *room -= cost(node));

@@ -83,6 +83,7 @@ pub struct World {
     commands: Vec<ClusterCommand>,
     /// The newest batch that the journal has and that is not durable.
     pending: Option<Ticket>,
+    copy_millis: u64,
     units: u64,
     ended: bool,
 }
@@ -107,6 +108,7 @@ impl World {
             told: VecDeque::new(),
             commands: Vec::new(),
             pending: None,
+            copy_millis: COPY_MILLIS,
             units: 0,
             ended: false,
         };
@@ -118,6 +120,11 @@ impl World {
         let (creation, priority) = (Box::new(creation), PRIORITY);
         world.told.push_back(ClusterEvent::Created { creation, placement, priority });
         world
+    }
+
+    /// With another time for a checkpoint's way from node to node.
+    pub fn with_copy_millis(self, copy_millis: u64) -> Self {
+        Self { copy_millis, ..self }
     }
 
     /// What the coordinator hears next; `None` when the study is over.
@@ -153,7 +160,7 @@ impl World {
                 ClusterCommand::Start { study, start, .. } => self.start(study, &start),
                 ClusterCommand::Copy { node, blob, .. } => {
                     let arrived = self.store(node, blob);
-                    self.plan(COPY_MILLIS, Happening::Told(arrived));
+                    self.plan(self.copy_millis, Happening::Told(arrived));
                 }
                 ClusterCommand::Stop { .. } => {}
                 ClusterCommand::Ask { node } => {
@@ -224,7 +231,7 @@ impl World {
         let lacks = |state: &Digest| !self.nodes[&slot.node].blobs.contains_key(state);
         let mut delay = 0;
         if let Some(state) = attempt.input.filter(lacks) {
-            delay = COPY_MILLIS;
+            delay = self.copy_millis;
             let arrived = self.store(slot.node, state);
             self.plan(delay, Happening::Told(arrived));
         }
@@ -277,6 +284,7 @@ impl World {
             draining: false,
             told: running.map(|(study, attempt)| (*study, Event::UnitRunning(*attempt))).collect(),
             capacity: None,
+            device: None,
         })
     }
 }
@@ -312,6 +320,7 @@ fn creation(case: &Case) -> Creation {
         test: None,
         problem: String::new(),
         code: None,
+        shards: None,
     };
     Creation {
         spec,

@@ -126,7 +126,7 @@ impl<'a> Reader<'a> {
             Some(quote @ ('"' | '\'')) => self.text(quote),
             Some(first) if first.is_ascii_digit() || first == '.' => self.number(),
             Some(first) if is_letter(first) => self.name(),
-            _ => self.refuse("a name, a number or a text"),
+            _ => self.refuse("a name, a number or a string"),
         }
     }
 
@@ -181,7 +181,7 @@ impl<'a> Reader<'a> {
         read: impl Fn(&mut Self) -> Result<T, NoConstraint>,
     ) -> Result<T, NoConstraint> {
         if self.open >= OPEN_MAX {
-            return self.refuse("at most eight brackets inside each other");
+            return self.refuse("at most eight nested brackets");
         }
         self.open += 1;
         let inner = read(self);

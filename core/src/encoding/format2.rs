@@ -37,7 +37,7 @@ pub(super) fn to_cbor(layout: &Layout, input: &[u8]) -> Result<Vec<u8>> {
     upgrade.value(layout, 0)?;
     match upgrade.input.len() {
         0 => Ok(upgrade.output.into_writer().0),
-        rest => Err(format!("{rest} bytes too many").into()),
+        rest => Err(format!("{rest} trailing bytes").into()),
     }
 }
 

@@ -2,12 +2,13 @@
 
 use super::suggestions::{Next, Suggestions};
 use super::{Command, Engine};
-use crate::ids::{Moment, TrialId};
+use crate::ids::{Digest, Moment, TrialId};
 use crate::policy::Successor;
 use crate::record::{Conclusion, End, Pause, Record};
 use crate::spec::{Budget, Spec};
 use crate::study::Phase;
 use crate::trial::Trial;
+use crate::value::Config;
 
 /// So many trials are proposed at once; others follow when their records are durable. Thousands
 /// would keep the leader from everything else.
@@ -17,6 +18,8 @@ impl Engine {
     /// Moves the study on after every event: new trials, new units, pause, end.
     pub(super) fn advance(&mut self) {
         self.decide_waiting();
+        self.review_exclusions();
+        self.review_backups();
         self.line_up_all();
         if self.is_open() {
             for _ in 0..PROPOSED_MAX {
@@ -108,6 +111,9 @@ impl Engine {
         if left == 0 || self.exhausted || self.awaits_results || slots == 0 {
             return false;
         }
+        if self.withholds_proposals() {
+            return false;
+        }
         let active = self.under_way.eager_len() as u64;
         match spec.search.concurrency {
             Some(concurrency) => active < u64::from(concurrency.max(1)),
@@ -135,15 +141,20 @@ impl Engine {
         true
     }
 
+    pub(super) fn enqueue(&mut self, config: Config, key: Option<Digest>) {
+        self.exhausted = false;
+        self.record(Record::ConfigEnqueued { config, key });
+    }
+
     /// The study has another budget, and so do its trials.
-    pub(super) fn change_budget(&mut self, budget: Budget) {
+    pub(super) fn change_budget(&mut self, budget: Budget, key: Option<Digest>) {
         let spec = &self.study.creation.spec;
         let is_sound = || Spec { budget, ..spec.clone() }.check().is_ok();
         let is_cancelled = self.study.phase == Phase::Ended(Conclusion::Cancelled);
         if budget == spec.budget || is_cancelled || !is_sound() {
             return;
         }
-        self.record(Record::BudgetChanged { budget });
+        self.record(Record::BudgetChanged { budget, key });
         self.admit_reopened_trials();
     }
 
@@ -161,6 +172,7 @@ impl Engine {
 
     fn admit_reopened_trials(&mut self) {
         (self.exhausted, self.resting) = (false, false);
+        self.exclusions.probe_now(None);
         // Of trials that go on more is to be learned.
         self.suggestions = Suggestions::of(&self.study);
         let active: Vec<TrialId> = self.study.active().map(|trial| trial.id).collect();
@@ -200,7 +212,9 @@ impl Engine {
     }
 
     fn nothing_left(&self) -> bool {
-        self.exhausted || self.study.trials.len() as u64 >= self.study.trials_max()
+        self.exhausted
+            || self.study.trials.len() as u64 >= self.study.trials_max()
+            || self.study.fails_always()
     }
 
     /// No node can store a checkpoint any more: there is nothing to wait for.

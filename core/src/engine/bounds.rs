@@ -34,6 +34,21 @@ pub struct StateToCopy {
     pub home: Option<NodeId>,
     /// Whether the copy must survive a loss of power.
     pub durable: bool,
+    /// It is not worth a copy of its own: only the next hop moves it.
+    pub only_hops: bool,
+}
+
+/// From this size on, checkpoints within an epoch get no safety copy unless much work is at stake.
+pub const LARGE_STATE_BYTES: u64 = 4 << 20;
+
+/// How much training a trial with large checkpoints may have on one node alone, in milliseconds.
+const AT_STAKE_MILLIS: f64 = 600_000.0;
+
+impl StateToCopy {
+    /// A checkpoint that must not be lost.
+    pub(crate) fn lasting(state: Digest) -> Self {
+        Self { state, home: None, durable: true, only_hops: false }
+    }
 }
 
 impl Engine {
@@ -52,9 +67,10 @@ impl Engine {
     pub fn slot_taken(&mut self, slot: SlotId, taken: bool, now: Moment) {
         self.now = self.now.max(now);
         if taken {
+            self.loaded.remove(slot);
             // How long another study's unit takes is not known here.
             self.planner.occupy(slot, self.costs.any(), self.now);
-        } else {
+        } else if !self.loaded.contains(slot) {
             self.with_planner(|planner, situation| planner.release(slot, situation));
         }
     }
@@ -110,7 +126,7 @@ impl Engine {
 
     fn best_state(&self) -> Option<StateToCopy> {
         let best = self.study.best().map(|(_, best)| best.state);
-        best.map(|state| StateToCopy { state, home: None, durable: true })
+        best.map(StateToCopy::lasting)
     }
 
     fn states_of(&self, id: TrialId) -> Vec<StateToCopy> {
@@ -119,7 +135,7 @@ impl Engine {
         let mut states = self.restart_states_of(id);
         for state in kept.map(|checkpoint| checkpoint.state) {
             if states.iter().all(|known| known.state != state) {
-                states.push(StateToCopy { state, home: None, durable: true });
+                states.push(StateToCopy::lasting(state));
             }
         }
         states
@@ -132,10 +148,14 @@ impl Engine {
         else {
             return Vec::new();
         };
+        let interval = (AT_STAKE_MILLIS / self.costs.of(id)).ceil().max(1.0) as u32;
         let to_copy = |checkpoint: &Checkpoint, home| StateToCopy {
             state: checkpoint.state,
             home,
             durable: self.closes_epoch(checkpoint),
+            only_hops: checkpoint.bytes >= LARGE_STATE_BYTES
+                && !self.closes_epoch(checkpoint)
+                && !checkpoint.visited.is_multiple_of(interval),
         };
         // Of the others those that close an epoch, and what is kept for lying twice.
         let needed: Vec<Digest> = trial.needed().map(|c| c.state).collect();

@@ -2,6 +2,7 @@
 
 use super::event::Try;
 use crate::ids::{Digest, NodeId, Seq};
+use crate::program::History;
 use crate::record::Entry;
 use crate::value::Config;
 use minicbor::{Decode, Encode};
@@ -48,4 +49,8 @@ pub struct Start {
     #[n(4)]
     #[serde(skip)]
     pub epochs: Option<u32>,
+    /// For users' programs, at the start of an epoch.
+    #[n(5)]
+    #[serde(skip)]
+    pub history: Option<History>,
 }

@@ -1,11 +1,26 @@
-//! How long units take: learnt from those that finished, a factor for the trial and one for the
-//! node. Guides priorities only; no result depends on it.
+//! How long units take: a cost for each trial and a slowness for each node. A node is only called slow
+//! on the evidence of the same trial running elsewhere. Guides placement; no result depends on it.
 
-use crate::ids::{NodeId, TrialId};
-use std::collections::BTreeMap;
+use super::Try;
+use crate::ids::{NodeId, SlotId, TrialId};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Weight of a new observation in the running averages.
+/// Weight of a new observation in the running average.
 const WEIGHT: f64 = 0.25;
+
+/// A node's slowness is the median over its last trials, once there are enough of them.
+const RATIOS_MIN: usize = 3;
+const RATIOS_MAX: usize = 7;
+
+/// Durations that differ by less than this, in milliseconds, differ by noise.
+const NOISE_MILLIS: f64 = 20.0;
+
+/// From this slowness on a node counts as slow.
+const SLOW: f64 = 2.0;
+
+/// How many nodes are remembered of a trial, and how many units of a kind.
+const NODES_MAX: usize = 8;
+const RECENT_MAX: usize = 16;
 
 /// A unit whose next batch takes so many times as long as whole units of its trial took is not
 /// slow, but hangs.
@@ -17,29 +32,152 @@ const PATIENCE_MILLIS_MIN: u64 = 10_000;
 /// What is assumed before anything was observed.
 const UNKNOWN_MILLIS: f64 = 1000.0;
 
-/// Running averages of unit durations.
+/// Units whose durations can be compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// Training that includes start-up: a new process, or a slot's first unit.
+    Cold,
+    Training,
+    Validation,
+}
+
+/// A trial's last two training units on a node.
+#[derive(Debug, Clone, Copy)]
+struct Visit {
+    node: NodeId,
+    last: f64,
+    /// The shorter of the two, so that one stall does not count.
+    millis: f64,
+}
+
+/// What is known of the durations of units.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Costs {
     trials: BTreeMap<TrialId, f64>,
+    visits: BTreeMap<TrialId, VecDeque<Visit>>,
+    /// For each node, its time for a trial over the best time of any node.
+    ratios: BTreeMap<NodeId, VecDeque<(Option<TrialId>, f64)>>,
     slowness: BTreeMap<NodeId, f64>,
+    /// The slow nodes, with the duration of a unit there.
+    slow: BTreeMap<NodeId, f64>,
+    recent: BTreeMap<Kind, VecDeque<(NodeId, f64)>>,
+    warm: BTreeSet<SlotId>,
+    /// How much later than their own duration results arrive: the network, and storing checkpoints.
+    delay: f64,
     overall: Option<f64>,
 }
 
 impl Costs {
-    /// A training unit of `trial` took `millis` on `node`.
-    pub(super) fn observe(&mut self, trial: TrialId, node: NodeId, millis: u64) {
+    /// A unit of `trial` took `millis` on `slot`.
+    pub(super) fn observe(&mut self, trial: TrialId, slot: SlotId, kind: Kind, millis: u64) {
         let millis = (millis as f64).max(1e-3);
-        let slowness = self.slowness.get(&node).copied().unwrap_or(1.0);
-        let known = self.trials.get(&trial).copied();
-        if let Some(expected) = known {
-            let average = self.slowness.entry(node).or_insert(1.0);
-            *average += WEIGHT * (millis / expected - *average);
-            *average = average.clamp(0.01, 100.0);
+        if kind == Kind::Training {
+            self.compare(trial, slot.node, millis);
         }
-        let ordinary = millis / slowness;
-        let blend = |old: Option<f64>| old.map_or(ordinary, |old| old + WEIGHT * (ordinary - old));
-        self.trials.insert(trial, blend(known));
-        self.overall = Some(blend(self.overall));
+        let ordinary = millis / self.slowness_of(slot.node);
+        push(self.recent.entry(kind).or_default(), (slot.node, ordinary), RECENT_MAX);
+        if kind != Kind::Validation {
+            self.warm.insert(slot);
+            let blend =
+                |old: Option<f64>| old.map_or(ordinary, |old| old + WEIGHT * (ordinary - old));
+            self.trials.insert(trial, blend(self.trials.get(&trial).copied()));
+            self.overall = Some(blend(self.overall));
+        }
+    }
+
+    pub(super) fn observe_delay(&mut self, millis: u64) {
+        self.delay += WEIGHT * (millis as f64 - self.delay);
+    }
+
+    pub(super) fn delay(&self) -> f64 {
+        self.delay
+    }
+
+    fn compare(&mut self, trial: TrialId, node: NodeId, last: f64) {
+        let visits = self.visits.entry(trial).or_default();
+        let before = visits.iter().position(|it| it.node == node).and_then(|at| visits.remove(at));
+        let millis = before.map_or(last, |before| before.last.min(last));
+        push(visits, Visit { node, last, millis }, NODES_MAX);
+        // A visit is compared when it is made, and the first one when there is a second.
+        let is_second = visits.len() == 2 && before.is_none();
+        let skipped = if is_second { 0 } else { (visits.len() - 1).max(1) };
+        let best = visits.iter().map(|it| it.millis).fold(f64::INFINITY, f64::min);
+        for visit in visits.iter().skip(skipped).copied().collect::<Vec<_>>() {
+            let ratios = self.ratios.entry(visit.node).or_default();
+            ratios.retain(|(of, _)| *of != Some(trial));
+            push(ratios, (Some(trial), ratio(visit.millis, best)), RATIOS_MAX);
+            self.update(visit.node, visit.millis);
+        }
+    }
+
+    /// The same work took `there` milliseconds on `node`, and `here` on another. A unit on `node`
+    /// takes `unit`. This replaces what was known of the node.
+    pub(super) fn observe_race(&mut self, node: NodeId, there: f64, here: f64, unit: f64) {
+        self.ratios.insert(node, [(None, ratio(there, here)); RATIOS_MIN].into());
+        self.update(node, unit);
+    }
+
+    fn update(&mut self, node: NodeId, unit: f64) {
+        let mut ratios: Vec<f64> = self.ratios[&node].iter().map(|(_, ratio)| *ratio).collect();
+        if ratios.len() < RATIOS_MIN {
+            return;
+        }
+        ratios.sort_by(f64::total_cmp);
+        let slowness = ratios[(ratios.len() - 1) / 2];
+        self.slowness.insert(node, slowness);
+        self.slow.remove(&node);
+        self.slow.extend((slowness >= SLOW).then_some((node, unit)));
+    }
+
+    /// A node's speed is to be measured anew.
+    pub(super) fn forget_speed(&mut self, node: NodeId) {
+        self.ratios.remove(&node);
+        self.slowness.remove(&node);
+        self.slow.remove(&node);
+    }
+
+    /// A node has left: its next units start cold.
+    pub(super) fn forget_node(&mut self, node: NodeId) {
+        self.forget_speed(node);
+        self.warm.retain(|slot| slot.node != node);
+    }
+
+    /// Whether the slot has finished a unit of this study.
+    pub(super) fn is_warm(&self, slot: SlotId) -> bool {
+        self.warm.contains(&slot)
+    }
+
+    /// How many times longer than the fastest nodes this one takes.
+    pub(super) fn slowness_of(&self, node: NodeId) -> f64 {
+        self.slowness.get(&node).copied().unwrap_or(1.0)
+    }
+
+    pub(super) fn is_slow(&self, node: NodeId) -> bool {
+        self.slow.contains_key(&node)
+    }
+
+    pub(super) fn slow_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.slow.keys().copied()
+    }
+
+    pub(super) fn slow_unit_millis(&self, node: NodeId) -> u64 {
+        self.slow.get(&node).map_or(0, |millis| *millis as u64)
+    }
+
+    /// How long other nodes would take for an attempt: its trial's time there, or else the upper
+    /// quartile of other trials'.
+    pub(super) fn elsewhere(&self, attempt: &Try, kind: Kind) -> Option<f64> {
+        let node = attempt.slot.node;
+        let visits = self.visits.get(&attempt.unit.trial).into_iter().flatten();
+        let own = visits.filter(|it| it.node != node).map(|it| it.millis).reduce(f64::min);
+        let recent = self.recent.get(&kind)?.iter().filter(|(at, _)| *at != node);
+        let mut recent: Vec<f64> = recent.map(|(_, millis)| *millis).collect();
+        recent.sort_by(f64::total_cmp);
+        let usual = recent.get(recent.len() * 3 / 4).copied();
+        match kind {
+            Kind::Training => own.or(usual),
+            Kind::Cold | Kind::Validation => usual.map(|usual| usual.max(own.unwrap_or(0.0))),
+        }
     }
 
     /// Expected milliseconds of a unit of `trial` on an ordinary node.
@@ -64,7 +202,7 @@ impl Costs {
 
     /// Expected milliseconds of a unit of `trial` on `node`.
     pub(super) fn on(&self, trial: TrialId, node: NodeId) -> f64 {
-        self.of(trial) * self.slowness.get(&node).copied().unwrap_or(1.0)
+        self.of(trial) * self.slowness_of(node)
     }
 
     /// For how many milliseconds a unit of `trial` may make no progress on `node` before it counts
@@ -77,21 +215,37 @@ impl Costs {
     /// A trial that has ended needs no memory.
     pub(super) fn forget(&mut self, trial: TrialId) {
         self.trials.remove(&trial);
+        self.visits.remove(&trial);
+    }
+}
+
+fn ratio(millis: f64, best: f64) -> f64 {
+    ((millis + NOISE_MILLIS) / (best + NOISE_MILLIS)).max(1.0)
+}
+
+fn push<T>(window: &mut VecDeque<T>, item: T, most: usize) {
+    window.push_back(item);
+    if window.len() > most {
+        window.pop_front();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::slot;
 
     #[test]
     fn a_slow_node_is_told_from_a_large_trial() {
         let mut costs = Costs::default();
         for _ in 0..40 {
-            costs.observe(TrialId(0), NodeId(1), 100);
-            costs.observe(TrialId(0), NodeId(2), 1000);
-            costs.observe(TrialId(1), NodeId(1), 600);
+            for trial in [0, 2, 3].map(TrialId) {
+                costs.observe(trial, slot(1, 0), Kind::Training, 100);
+                costs.observe(trial, slot(2, 0), Kind::Training, 1000);
+            }
+            costs.observe(TrialId(1), slot(1, 0), Kind::Training, 600);
         }
+        assert_eq!(costs.slow_nodes().collect::<Vec<_>>(), [NodeId(2)]);
         let ratio = costs.on(TrialId(0), NodeId(2)) / costs.on(TrialId(0), NodeId(1));
         assert!((5.0..20.0).contains(&ratio), "{ratio}");
         let ratio = costs.of(TrialId(1)) / costs.of(TrialId(0));
@@ -102,7 +256,7 @@ mod tests {
     fn an_unknown_trial_costs_what_others_cost() {
         let mut costs = Costs::default();
         assert_eq!(costs.of(TrialId(5)), UNKNOWN_MILLIS);
-        costs.observe(TrialId(0), NodeId(1), 40);
+        costs.observe(TrialId(0), slot(1, 0), Kind::Cold, 40);
         assert_eq!(costs.of(TrialId(5)), 40.0);
     }
 }

@@ -13,7 +13,7 @@ use thiserror::Error;
 #[derive(Debug, Clone, PartialEq, Error)]
 pub enum Deviation {
     /// The journal is none.
-    #[error("record {0} does not fit the records before it")]
+    #[error("record {0} is inconsistent with the records before it")]
     Record(usize),
     /// Another trial would have come next.
     #[error("{trial} was {found:?}, expected {expected}")]

@@ -1,13 +1,14 @@
 //! From ready trials and idle slots to units: tells the planner what it must know, and carries out
 //! what it says.
 
+use super::costs::Kind;
 use super::losses::STALL_MILLIS_MAX;
 use super::{Command, Engine, Start, Try};
 use crate::hop::{self, Candidate, Planner, Situation};
 use crate::ids::{Epoch, Fence, Moment, NodeId, TrialId};
 use crate::membership::View;
 use crate::trial::Trial;
-use crate::unit::Unit;
+use crate::unit::{Step, Unit};
 
 impl Engine {
     /// Asks or tells the planner something.
@@ -56,20 +57,37 @@ impl Engine {
         if self.residents.mark_ready(id) {
             return;
         }
+        if self.needs_witness(id) {
+            self.planner.remove(id);
+            self.confirmations.ready.insert(id);
+            return;
+        }
         let copies = newest.and_then(|newest| self.checkpoints.copies.get(&newest.state));
-        let (order, partitions) = (self.study.creation.spec.order, self.study.partitions());
+        let since = self.under_way.since(id).expect("only trials running get in line");
         let cost = self.costs.of(id);
         let candidate = Candidate {
             trial: id,
-            steps: hop::open_steps(order, id, &trial.visited, partitions),
+            steps: self.study.open_steps(trial),
             place,
             copies: copies.cloned().unwrap_or_default(),
-            since: self.under_way.since(id).expect("only trials running get in line"),
+            since: if self.loaded.awaits(id) { hop::URGENT } else { since },
             chosen: self.policy.has_chosen(id, trial.last_epoch()),
             cost,
             remaining: cost * self.units_left(trial),
         };
         self.planner.add(candidate);
+    }
+
+    /// A trial no longer waits for a slot.
+    pub(super) fn leave_line(&mut self, trial: TrialId) {
+        self.planner.remove(trial);
+        self.confirmations.ready.remove(&trial);
+    }
+
+    /// Whether the checkpoint that a trial continues from, if any, is on a live node.
+    pub(super) fn can_load(&self, trial: TrialId) -> bool {
+        let newest = self.study.trial(trial).and_then(Trial::newest);
+        newest.is_none_or(|newest| self.checkpoints.locate(newest, &self.view).is_some())
     }
 
     /// Units until the last epoch, the validations included.
@@ -87,23 +105,45 @@ impl Engine {
 
     /// Starts what can be started within the bounds.
     pub(super) fn dispatch(&mut self) {
+        self.release_loaded_slots();
         self.continue_residents();
         if self.awaits_residents() {
             return;
         }
+        self.start_confirmations();
         let keeps_slots = self.study.creation.spec.keeps_slots();
+        // A hopping unit is a small part of its trial, which falls behind while it waits. A program's
+        // backup may repeat the whole trial, so it only gets a slot that nothing else wants.
+        if !keeps_slots {
+            self.start_backups();
+        }
         while self.slots_held() < self.bounds.units_max {
             let next =
                 self.with_planner(if keeps_slots { Planner::next_in_line } else { Planner::next });
             match next {
                 Some(assignment) => self.start(assignment),
                 None if self.park_one() => {}
-                None => return,
+                None => break,
             }
+        }
+        if keeps_slots && !self.bounds.contended {
+            self.start_backups();
         }
     }
 
+    /// Starts a unit for which no process waits.
     pub(super) fn start(&mut self, planned: hop::Assignment) {
+        self.launch(planned, Kind::Cold);
+    }
+
+    /// `kind` is that of a program's training unit; for others it follows from the step and the slot.
+    pub(super) fn launch(&mut self, planned: hop::Assignment, kind: Kind) {
+        let kind = match planned.step {
+            Step::Validate => Kind::Validation,
+            Step::Train(_) if self.study.creation.spec.keeps_slots() => kind,
+            Step::Train(_) if self.costs.is_warm(planned.slot) => Kind::Training,
+            Step::Train(_) => Kind::Cold,
+        };
         let trial = self.study.trial(planned.trial).expect("the planner assigns known trials");
         let newest = trial.newest();
         let source = newest.and_then(|newest| self.checkpoints.locate(newest, &self.view));
@@ -115,13 +155,17 @@ impl Engine {
             fence: Fence { term: self.term, attempt: self.attempts },
             input: newest.map(|checkpoint| checkpoint.state),
         };
-        let config = trial.config.clone();
+        let (config, history) = (trial.config.clone(), self.study.history(trial));
         let closes_epoch = trial.visited.len() + 1 == self.study.partitions() as usize;
-        self.running.insert(attempt, self.is_suspect(planned.trial), self.now);
+        self.orphans.remove(&planned.trial);
+        self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);
         self.checkpoints.changed(planned.trial);
-        self.watch_timeout(&attempt);
+        if !self.is_backup(&attempt) {
+            self.watch_timeout(&attempt);
+            self.watch_unit(attempt.slot);
+        }
         let epochs = Some(self.study.creation.spec.budget.epochs);
-        let start = Start { attempt, source, config, closes_epoch, epochs };
+        let start = Start { attempt, source, config, closes_epoch, epochs, history };
         self.commands.push_back(Command::StartUnit(start));
     }
 }

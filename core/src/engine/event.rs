@@ -106,12 +106,33 @@ pub enum Event {
     /// A user wants these failed trials to run again.
     #[n(17)]
     RetryWanted(#[n(0)] Vec<TrialId>),
+    /// A request that is ignored if one with this idempotency key has been applied. Never stored or
+    /// sent: files and requests carry the key beside the event.
+    #[n(18)]
+    Once(#[n(0)] Digest, #[n(1)] Box<Event>),
 }
 
 impl Event {
+    /// This request under an idempotency key, if there is one.
+    #[must_use]
+    pub fn once(self, key: Option<Digest>) -> Self {
+        match key {
+            Some(key) => Event::Once(key, Box::new(self)),
+            None => self,
+        }
+    }
+
+    /// The event without its idempotency key.
+    pub fn bare(&self) -> &Self {
+        if let Event::Once(_, event) = self { event } else { self }
+    }
+
     /// Whether this may let a study go on that is over.
     pub fn wants_more(&self) -> bool {
-        matches!(self, Event::BudgetWanted(_) | Event::ConfigWanted(_) | Event::RetryWanted(_))
+        matches!(
+            self.bare(),
+            Event::BudgetWanted(_) | Event::ConfigWanted(_) | Event::RetryWanted(_)
+        )
     }
 
     /// The state that a result tells of.

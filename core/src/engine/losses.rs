@@ -1,6 +1,6 @@
 //! What happens when trainers or checkpoints are lost, and when nothing can go on.
 
-use super::{Engine, Event};
+use super::{Engine, Event, Try};
 use crate::ids::{Digest, Epoch, Moment, PartitionId, SlotId, TrialId};
 use crate::membership::Standing;
 use crate::record::{End, Pause, Record};
@@ -22,8 +22,25 @@ impl Engine {
     }
 
     pub(super) fn slot_lost(&mut self, slot: SlotId) {
-        if let Some(assignment) = self.take_back(slot) {
-            self.fail(&assignment.attempt, Failure::TrainerLost);
+        let Some(attempt) = self.running.get(slot).map(|it| it.attempt) else { return };
+        let is_backup = self.is_backup(&attempt);
+        self.take_back(slot);
+        if is_backup {
+            return;
+        }
+        if self.promote_backup(&attempt) {
+            // Recorded all the same: a trial that crashes its nodes must become suspect.
+            let (Try { unit, fence, .. }, others) = (attempt, self.others_of(&attempt));
+            self.record(Record::UnitFailed {
+                unit,
+                fence,
+                slot,
+                failure: Failure::TrainerLost,
+                others,
+            });
+        } else {
+            self.orphans.insert(attempt.unit.trial, attempt);
+            self.fail(&attempt, Failure::TrainerLost);
         }
     }
 
@@ -141,12 +158,15 @@ impl Engine {
     /// Which data no living node holds, if any.
     pub(super) fn lost_data(&self) -> Option<Pause> {
         let steps = (0..self.study.partitions()).map(|p| Step::Train(PartitionId(p)));
-        let lost: Vec<String> = steps
-            .chain([Step::Validate])
-            .filter(|step| self.view.holders_len(*step) == 0)
-            .map(|step| step.to_string())
-            .collect();
-        let no_holder = || format!("no living node holds {}", lost.join(", "));
+        let lost: Vec<Step> =
+            steps.chain([Step::Validate]).filter(|it| self.view.holders_len(*it) == 0).collect();
+        let manifest = &self.study.creation.manifest;
+        let names: Vec<String> = lost.iter().map(|it| manifest.describe(*it, |_| true)).collect();
+        let reasons = lost.iter().filter_map(|step| self.unreadable.get(step)).take(3);
+        let reasons: String = reasons.map(|why| format!("; {why}")).collect();
+        let advice = "; start its node, or restore the file and submit the study again";
+        let reasons = reasons + if manifest.is_in_place() { advice } else { "" };
+        let no_holder = || format!("no live node holds {}{reasons}", names.join(", "));
         (!lost.is_empty()).then(no_holder).map(Pause::DataLost)
     }
 }

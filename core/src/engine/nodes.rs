@@ -29,6 +29,10 @@ impl Engine {
         if first {
             self.under_way.miss_all_until(Moment(self.now.0 + STALL_MILLIS_MAX));
         }
+        if fresh && self.view.len() == 2 {
+            let first = self.view.nodes().map(|(id, _)| id).find(|id| *id != node);
+            first.into_iter().for_each(|first| self.watch_units_on(first));
+        }
         for trial in self.under_way.missing_of(node) {
             self.under_way.find(trial);
             self.line_up(trial);
@@ -44,6 +48,9 @@ impl Engine {
             return;
         }
         self.note_death(node);
+        self.costs.forget_node(node);
+        // Restarting a node is the usual end of its repair.
+        self.exclusions.probe_now(Some(node));
         self.running.slots_of(node).into_iter().for_each(|slot| self.slot_lost(slot));
         self.evict_all(Some(node));
         self.checkpoints.lose_node(node);
@@ -54,6 +61,13 @@ impl Engine {
         idle.into_iter().for_each(|trial| self.roll_back_if_lost(trial));
         // What is left of them has copies elsewhere.
         self.planner.placed_on(node).into_iter().for_each(|trial| self.line_up(trial));
+    }
+
+    /// Tells a node's numerics class, which is recorded with its units if it is not this term's.
+    pub fn set_class(&mut self, node: NodeId, class: Digest) {
+        self.other_classes.remove(&node);
+        let is_other = self.study.numerics.last() != Some(&class);
+        self.other_classes.extend(is_other.then_some((node, class)));
     }
 
     /// A full node is given another chance.
@@ -70,6 +84,9 @@ impl Engine {
             let newest = self.study.trial(id).and_then(|trial| trial.newest());
             if newest.is_none_or(|newest| newest.state != state) {
                 continue;
+            }
+            if let Some(slot) = self.running.slot_of(id).filter(|slot| slot.node == node) {
+                self.watch_unit(slot);
             }
             if self.under_way.find(id) {
                 self.line_up(id);

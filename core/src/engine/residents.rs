@@ -2,13 +2,15 @@
 //! would restart it. It leaves when it ends or fails, or when it is parked: it waits for a policy,
 //! and another trial needs the slot.
 
+use super::costs::Kind;
 use super::{Command, Engine, Try};
-use crate::hop::{self, Assignment};
+use crate::hop::Assignment;
 use crate::ids::{Moment, NodeId, SlotId, TrialId};
 use crate::membership::Standing;
 use crate::spec::PolicyKind;
 use crate::study::Study;
-use crate::unit::Output;
+use crate::trial::Trial;
+use crate::unit::{Output, Step};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a new leader waits for nodes to report their processes before it starts others.
@@ -79,13 +81,16 @@ impl Engine {
         }
     }
 
-    /// A node repeats a result that an earlier leader committed: its process still waits there.
+    /// A node repeats a result that was committed by an earlier leader, or before the node went
+    /// silent: its process still waits there.
     pub(super) fn adopt_resident(&mut self, last: Try, output: &Output) {
         let id = last.unit.trial;
         let trial = self.study.trial(id).filter(|trial| trial.end.is_none());
         let is_current = trial.is_some_and(|trial| trial.last_state == Some(output.state));
         let is_placed = self.running.slot_of(id).is_some() || self.residents.contains(id);
-        if is_current && !is_placed && last.fence.term < self.term && self.is_idle(last.slot) {
+        let is_unknown = last.fence.term < self.term || self.orphans.get(&id) == Some(&last);
+        if is_current && !is_placed && is_unknown && self.is_idle(last.slot) {
+            self.orphans.remove(&id);
             self.reserve(last);
             self.settle(id);
         }
@@ -104,6 +109,9 @@ impl Engine {
         let all = self.residents.slots.iter();
         let there = all.filter(|(slot, _)| node.is_none_or(|node| slot.node == node));
         for trial in there.map(|(_, trial)| *trial).collect::<Vec<_>>() {
+            if node.is_some() {
+                self.orphans.insert(trial, self.residents.trials[&trial]);
+            }
             self.evict(trial);
             self.settle(trial);
         }
@@ -114,21 +122,35 @@ impl Engine {
         while let Some(id) = self.residents.ready.pop_first() {
             let (slot, trial) =
                 (self.residents.trials[&id].slot, &self.study.trials[id.0 as usize]);
-            let order = self.study.creation.spec.order;
-            let step = hop::open_steps(order, id, &trial.visited, self.study.partitions())[0];
+            let step = self.study.open_steps(trial)[0];
             let may_stay = self.view.node(slot.node).is_some_and(|node| match node.standing {
                 Standing::Alive | Standing::Suspected => true,
                 Standing::Draining => !trial.resumable,
                 Standing::Full => false,
             });
+            let may_stay =
+                may_stay && (step == Step::Validate || !self.is_faster_elsewhere(trial, slot));
             if may_stay && self.view.has_slot(slot) && self.view.holds(slot.node, step) {
                 self.residents.remove(id);
-                self.start(Assignment { slot, trial: id, step });
+                self.launch(Assignment { slot, trial: id, step }, Kind::Training);
             } else {
                 self.evict(id);
                 self.line_up(id);
             }
         }
+    }
+
+    /// Whether a process on a slow node would finish sooner if it restarted on a fast one.
+    fn is_faster_elsewhere(&self, trial: &Trial, slot: SlotId) -> bool {
+        if !self.exclusions.is_slow(slot.node) {
+            return false;
+        }
+        let epochs = self.study.creation.spec.budget.epochs;
+        let (all, left) =
+            (f64::from(epochs), f64::from((epochs + 1).saturating_sub(trial.epoch.0)));
+        let has_slot = self.view.nodes().any(|(node, _)| self.planner.idle_slot(node).is_some());
+        let moved = if trial.resumable { left } else { all } + if has_slot { 0.0 } else { all };
+        moved < left * self.costs.slowness_of(slot.node)
     }
 
     /// Whether a node that has not reported yet may still run a trial of this study.
@@ -140,12 +162,20 @@ impl Engine {
 
     /// Parks one waiting process for a trial that has no slot; false if there is no such pair.
     pub(super) fn park_one(&mut self) -> bool {
-        let Some(ready) = self.planner.first_ready() else { return false };
+        let excluded = self.view.excluded().clone();
+        let ready = self.planner.first_ready();
+        ready.is_some_and(|ready| self.park_for(ready, |node| !excluded.contains(&node)))
+    }
+
+    /// Parks one waiting process on a node that suits the trial `ready`; false if there is none.
+    pub(super) fn park_for(&mut self, ready: TrialId, suits: impl Fn(NodeId) -> bool) -> bool {
         // The median rule waits at every epoch, and only for earlier trials. Parking for a later one
         // would restart every trial at every epoch.
         let is_median = matches!(self.study.creation.spec.search.policy, PolicyKind::Median { .. });
-        let waiting = self.residents.trials.iter().filter(|(trial, _)| {
-            self.under_way.undecided().contains(trial) && (!is_median || ready < **trial)
+        let waiting = self.residents.trials.iter().filter(|(trial, last)| {
+            suits(last.slot.node)
+                && self.under_way.undecided().contains(trial)
+                && (!is_median || ready < **trial)
         });
         let cheapest = waiting.min_by_key(|(_, last)| last.unit.epoch).map(|(trial, _)| *trial);
         cheapest.map(|trial| self.evict(trial)).is_some()

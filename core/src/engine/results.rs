@@ -1,7 +1,8 @@
 //! What comes back from trainers: accepted or refused by fence, committed, decided upon.
 
+use super::costs::Kind;
 use super::running::Assignment;
-use super::{Engine, Try};
+use super::{Command, Engine, Try};
 use crate::ids::{Moment, SlotId, TrialId};
 use crate::membership::Standing;
 use crate::policy::Boundary;
@@ -25,6 +26,7 @@ impl Engine {
     pub(super) fn take_back(&mut self, slot: SlotId) -> Option<Assignment> {
         let assignment = self.running.remove(slot)?;
         self.timeouts.remove(&slot);
+        self.backups.forget(slot);
         self.with_planner(|planner, situation| planner.release(slot, situation));
         Some(assignment)
     }
@@ -39,30 +41,44 @@ impl Engine {
         self.may_inherit(attempt).then_some(self.now)
     }
 
-    /// Whether a try that an earlier leader started still fits the trial.
+    /// Whether an attempt that this leader does not track still fits the trial: one that an earlier
+    /// leader started, or whose node was silent for a while.
     fn may_inherit(&self, attempt: &Try) -> bool {
         let id = attempt.unit.trial;
         let idle = self.running.slot_of(id).is_none() && !self.residents.contains(id);
         let Some(trial) = self.study.trial(id).filter(|_| idle) else { return false };
-        attempt.fence.term < self.term
-            && trial.failed.is_none_or(|failed| failed < attempt.fence)
+        let is_newest = |failed| {
+            failed < attempt.fence || (failed, trial.lost) == (attempt.fence, Some(failed))
+        };
+        let is_inherited = attempt.fence.term < self.term && trial.failed.is_none_or(is_newest);
+        (is_inherited || self.orphans.get(&id) == Some(attempt))
             && self.view.holds(attempt.slot.node, attempt.unit.step)
             && trial.objection(&attempt.unit, self.study.partitions()).is_none()
             && trial.newest().map(|checkpoint| checkpoint.state) == attempt.input
     }
 
-    /// A trainer says what it runs: a sign of life, or something an earlier leader started.
+    /// A trainer says what it runs: a sign of life, an attempt to adopt, or a superseded one.
     pub(super) fn unit_running(&mut self, attempt: Try) {
         let (slot, trial) = (attempt.slot, attempt.unit.trial);
         if self.running.get(slot).is_some_and(|assignment| assignment.attempt == attempt) {
             self.running.seen(slot, self.now);
-        } else if self.is_idle(slot) && self.may_inherit(&attempt) {
+        } else if !self.may_inherit(&attempt) {
+            // A late report must not end the process that waits for the trial's next unit.
+            if self.residents.on(slot) != Some(trial) {
+                self.commands.push_back(Command::StopUnit(attempt));
+            }
+        } else if self.is_idle(slot) {
+            self.orphans.remove(&trial);
             self.under_way.find(trial);
-            self.running.insert(attempt, self.is_suspect(trial), self.now);
-            self.planner.remove(trial);
+            // Its duration says nothing about the node.
+            let kind =
+                if attempt.unit.step == Step::Validate { Kind::Validation } else { Kind::Cold };
+            self.running.insert(attempt, kind, self.is_suspect(trial), self.now);
+            self.leave_line(trial);
             self.planner.occupy(slot, self.costs.on(trial, slot.node), self.now);
             self.checkpoints.changed(trial);
             self.watch_timeout(&attempt);
+            self.watch_unit(slot);
             self.audit(|auditor| auditor.adopt(&attempt));
         }
     }
@@ -72,6 +88,16 @@ impl Engine {
     }
 
     pub(super) fn unit_finished(&mut self, attempt: Try, output: Output) {
+        if self.is_backup(&attempt) && !self.backup_finished(&attempt, &output) {
+            return;
+        }
+        let tracked = self.running.get(attempt.slot).filter(|it| it.attempt == attempt);
+        let untracked =
+            if attempt.unit.step == Step::Validate { Kind::Validation } else { Kind::Cold };
+        let kind = tracked.map_or(untracked, |assignment| assignment.kind);
+        if let Some(loaded) = tracked.and_then(|assignment| assignment.loaded) {
+            self.costs.observe_delay(self.now.millis_since(loaded).saturating_sub(output.millis));
+        }
         let Some(started) = self.accept(&attempt) else {
             if output.holds_slot() {
                 self.adopt_resident(attempt, &output);
@@ -82,9 +108,8 @@ impl Engine {
             return self.fail(&attempt, failure);
         }
         let unit = attempt.unit;
-        if matches!(unit.step, Step::Train(_)) {
-            self.costs.observe(unit.trial, attempt.slot.node, output.millis);
-        }
+        self.costs.observe(unit.trial, attempt.slot, kind, output.millis);
+        self.watch_unwatched_units();
         self.progressed = self.now;
         let (fence, slot) = (attempt.fence, attempt.slot);
         self.checkpoints.made(slot.node, output.state);
@@ -93,17 +118,21 @@ impl Engine {
         }
         let exit = output.program.as_ref().and_then(|program| program.exit.as_ref());
         let exited_early = exit.is_some_and(|exit| exit.early);
-        self.record(Record::UnitCommitted(Commit { unit, fence, slot, started, output }));
+        let numerics = self.other_classes.get(&slot.node).copied();
+        self.record(Record::UnitCommitted(Commit { unit, fence, slot, started, output, numerics }));
         if exited_early {
             self.record(Record::TrialEnded { trial: unit.trial, end: End::Completed });
         } else if unit.step == Step::Validate {
             self.decide(unit.trial);
+        } else {
+            self.keep_loaded(unit.trial, slot);
         }
+        self.unreadable.remove(&unit.step);
         self.settle(unit.trial);
     }
 
     /// Results that are no numbers, or not the results that were asked for.
-    fn objection_to(&self, attempt: &Try, output: &Output) -> Option<Failure> {
+    pub(super) fn objection_to(&self, attempt: &Try, output: &Output) -> Option<Failure> {
         let bad = output.metrics.iter().find(|(_, value)| !value.is_finite());
         if let Some((name, value)) = bad {
             return Some(Failure::Diverged(format!("{name} is {value}")));
@@ -117,7 +146,16 @@ impl Engine {
     }
 
     pub(super) fn unit_failed(&mut self, attempt: Try, failure: Failure) {
-        if let Some(started) = self.accept(&attempt) {
+        if self.is_backup(&attempt) {
+            return self.backup_failed(&attempt, failure);
+        }
+        // Unless it was adopted again, its loss is on record already.
+        let trial = self.study.trial(attempt.unit.trial);
+        let is_tracked = self.running_on(attempt.slot) == Some(&attempt);
+        if !is_tracked && trial.is_some_and(|trial| trial.lost == Some(attempt.fence)) {
+            self.orphans.remove(&attempt.unit.trial);
+        } else if let Some(started) = self.accept(&attempt) {
+            self.longest_failure = self.longest_failure.max(self.now.millis_since(started));
             let timeout =
                 self.timeout(attempt.unit.trial, started).filter(|_| failure == Failure::Stopped);
             self.fail(&attempt, timeout.unwrap_or(failure));
@@ -147,7 +185,10 @@ impl Engine {
                     (Some(Pause::CodeChanged(files.clone())), Some(self.now));
                 return self.settle(trial);
             }
-            Failure::DataUnusable(_) => {
+            Failure::DataUnusable(why) => {
+                if self.study.creation.manifest.shards.is_some() {
+                    self.unreadable.insert(attempt.unit.step, why.clone());
+                }
                 self.audit_loss_of_data(attempt);
                 let (node, step) = (attempt.slot.node, attempt.unit.step);
                 self.change_node(node, |view| view.drop_data(node, step));
@@ -161,8 +202,14 @@ impl Engine {
             _ => Others::default(),
         };
         self.record(Record::UnitFailed { unit, fence, slot, failure: failure.clone(), others });
+        let may_be_the_nodes = failure.may_be_the_nodes();
+        if may_be_the_nodes {
+            self.exclusions.probe_failed(slot.node, self.now);
+        }
         match failure {
-            failure if self.is_fatal(unit, &failure) => {
+            failure
+                if self.is_fatal(unit, &failure) && (!may_be_the_nodes || self.confirm(trial)) =>
+            {
                 self.record(Record::TrialEnded { trial, end: End::Failed(failure) });
             }
             Failure::StateUnusable { state, .. } => self.forget_state(trial, state),
@@ -243,7 +290,7 @@ impl Engine {
         } else {
             self.evict(trial);
             self.under_way.remove(trial);
-            self.planner.remove(trial);
+            self.leave_line(trial);
             self.costs.forget(trial);
         }
     }

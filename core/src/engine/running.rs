@@ -1,5 +1,6 @@
 //! The units under way: where, since when, and whether their trainers still speak of them.
 
+use super::costs::Kind;
 use super::event::Try;
 use crate::deadlines::Deadlines;
 use crate::ids::{Moment, NodeId, SlotId, TrialId};
@@ -14,17 +15,21 @@ pub const LEASE_MILLIS_MAX: u64 = 15_000;
 pub(super) struct Assignment {
     pub(super) attempt: Try,
     pub(super) started: Moment,
+    /// Since when its node has the checkpoint that it starts from. A transfer is not slowness.
+    pub(super) loaded: Option<Moment>,
+    pub(super) kind: Kind,
     /// Its unit has failed more than once in a row: it may take its node down.
     pub(super) suspect: bool,
     /// It was told to end before it is done.
     pub(super) stopped: bool,
 }
 
-/// All units under way, at most one for each slot and each trial.
+/// All units under way, at most one for each slot. A trial has at most one, and a backup.
 #[derive(Debug, Default)]
 pub(super) struct Running {
     slots: BTreeMap<SlotId, Assignment>,
     trials: BTreeMap<TrialId, SlotId>,
+    backups: BTreeMap<TrialId, SlotId>,
     leases: Deadlines<SlotId>,
     suspects: usize,
     /// Slots that have begun or ended a unit since somebody asked.
@@ -32,10 +37,15 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) fn insert(&mut self, attempt: Try, suspect: bool, now: Moment) {
-        let slot = attempt.slot;
-        self.slots.insert(slot, Assignment { attempt, started: now, suspect, stopped: false });
-        self.trials.insert(attempt.unit.trial, slot);
+    /// A second attempt of a trial is its backup.
+    pub(super) fn insert(&mut self, attempt: Try, kind: Kind, suspect: bool, now: Moment) {
+        let (slot, trial) = (attempt.slot, attempt.unit.trial);
+        self.slots.insert(
+            slot,
+            Assignment { attempt, started: now, loaded: None, kind, suspect, stopped: false },
+        );
+        let is_backup = self.trials.contains_key(&trial);
+        if is_backup { &mut self.backups } else { &mut self.trials }.insert(trial, slot);
         self.suspects += usize::from(suspect);
         self.changed.insert(slot);
         self.seen(slot, now);
@@ -43,11 +53,28 @@ impl Running {
 
     pub(super) fn remove(&mut self, slot: SlotId) -> Option<Assignment> {
         let assignment = self.slots.remove(&slot)?;
-        self.trials.remove(&assignment.attempt.unit.trial);
+        let trial = assignment.attempt.unit.trial;
+        let is_backup = self.backups.get(&trial) == Some(&slot);
+        if is_backup { &mut self.backups } else { &mut self.trials }.remove(&trial);
         self.leases.remove(&slot);
         self.suspects -= usize::from(assignment.suspect);
         self.changed.insert(slot);
         Some(assignment)
+    }
+
+    pub(super) fn mark_loaded(&mut self, slot: SlotId, now: Moment) {
+        if let Some(assignment) = self.slots.get_mut(&slot) {
+            assignment.loaded.get_or_insert(now);
+        }
+    }
+
+    pub(super) fn backup_of(&self, trial: TrialId) -> Option<&Assignment> {
+        self.get(*self.backups.get(&trial)?)
+    }
+
+    /// The backup becomes the trial's attempt.
+    pub(super) fn promote(&mut self, trial: TrialId) {
+        self.trials.extend(self.backups.remove_entry(&trial));
     }
 
     /// Units that nobody has told to end yet; from now on they have been told.

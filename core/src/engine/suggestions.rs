@@ -2,13 +2,13 @@
 //!
 //! Results are named by a fixed rule before they exist, and the study waits for those alone: so the
 //! same trials come of one slot and of a hundred. A proposal rests on all trials that were proposed
-//! more than `lag` before it. Of those that halving lets train for long, it rests on what they came to
+//! more than its lag before it. Of those that halving lets train for long, it rests on what they came to
 //! at a rung: the longer ago they were proposed, the higher.
 
 use crate::ids::{Epoch, TrialId};
 use crate::policy::{Halving, Population, Successor};
 use crate::record::End;
-use crate::search::{Ask, FIRST, History, Measured, Outcome, Sampler, sampler};
+use crate::search::{Ask, History, Measured, Outcome, Sampler, sampler};
 use crate::spec::{Inputs, PolicyKind, Ranking, SamplerKind, Spec};
 use crate::study::Study;
 use crate::trial::{EpochResult, Trial};
@@ -46,7 +46,7 @@ impl Suggestions {
     pub(super) fn of(study: &Study) -> Self {
         let spec = &study.creation.spec;
         let search = &spec.search;
-        let mut history = History::new();
+        let mut history = History::of(search);
         for known in &search.known {
             let values = spec.objectives().zip(&known.values);
             let values =
@@ -78,8 +78,7 @@ impl Suggestions {
         for known in self.history.len() - self.before..study.trials.len() {
             self.history.push(&spec.search.space, &study.trials[known].config, Outcome::Pending);
         }
-        let is_first = self.history.len() < FIRST;
-        if self.learn() && !is_first && !self.learn_results(study, trial) {
+        if self.learn() && !self.history.is_designing() && !self.learn_results(study, trial) {
             return Next::Wait;
         }
         self.ask(study, trial)
@@ -105,7 +104,7 @@ impl Suggestions {
     fn learn_results(&mut self, study: &Study, trial: u32) -> bool {
         let spec = &study.creation.spec;
         let through = match spec.search.inputs {
-            Inputs::Named { lag } => trial.saturating_sub(lag),
+            Inputs::Named { .. } => study.rests_on(trial),
             Inputs::Arrived => trial,
         };
         for other in self.settled..through {

@@ -37,6 +37,6 @@ impl Engine {
     pub(super) fn timeout(&self, trial: TrialId, started: Moment) -> Option<Failure> {
         let seconds = self.study.creation.spec.budget.trial_timeout_seconds?;
         let is_overdue = self.now.millis_since(started) >= self.millis_left(trial)?;
-        is_overdue.then(|| Failure::Refused(format!("exceeded budget.trial_timeout of {seconds}s")))
+        is_overdue.then(|| Failure::timeout(seconds))
     }
 }

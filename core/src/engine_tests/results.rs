@@ -56,7 +56,11 @@ fn reports_that_do_not_count_change_nothing() {
     for report in foreign {
         assert_eq!(leader.tell(Event::UnitFinished(report, result.clone())), [], "{report:?}");
         assert_eq!(leader.tell(Event::UnitFailed(report, panicked())), [], "{report:?}");
-        assert_eq!(leader.tell(Event::UnitRunning(report)), [], "{report:?}");
+        assert_eq!(
+            leader.tell(Event::UnitRunning(report)),
+            [Command::StopUnit(report)],
+            "{report:?}"
+        );
     }
     assert_eq!(leader.engine.running().copied().collect::<Vec<_>>(), tries);
     assert_eq!(appended(&leader.finish(first, 0.5)), [commit(first, 0, result)]);

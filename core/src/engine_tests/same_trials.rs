@@ -4,6 +4,7 @@
 use super::*;
 use crate::ids::{Epoch, TrialId};
 use crate::random::Random;
+use crate::search::LagRule;
 use crate::space::{Domain, Scale, Space};
 use crate::spec::{Budget, Explore, Inputs, PolicyKind, SamplerKind};
 use crate::value::Config;
@@ -118,6 +119,37 @@ fn a_gaussian_process_with_hyperband_does_too() {
 }
 
 #[test]
+fn a_growing_lag_does_too() {
+    let halving = PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 9 };
+    for (sampler, policy, epochs) in
+        [(SamplerKind::Gp, PolicyKind::None, 2), (SamplerKind::Tpe, halving, 3)]
+    {
+        let mut creation = searched(45, epochs, sampler, policy);
+        creation.spec.seed = FRAGILE;
+        creation.spec.search.adapt(LagRule::Growing);
+        assert_eq!(same_on_any(creation).len(), 45);
+    }
+}
+
+#[test]
+fn a_changed_lag_forgets_no_result_and_replays() {
+    let mut creation = searched(14, 1, SamplerKind::Gp, PolicyKind::None);
+    creation.spec.search.adapt(LagRule::Growing);
+    let extended = |slots: u32| {
+        let (mut leader, tries) =
+            Leader::with_nodes(creation.clone(), [offer(slots, 0..PARTITIONS)]);
+        run(&mut leader, tries, slots, slots.into());
+        let budget = Budget { trials: Some(40), lag: Some(11), ..creation.spec.budget };
+        let tries = leader.settle(Event::BudgetWanted(budget));
+        assert_eq!(tries.len() as u32, slots.min(12));
+        assert_eq!([14, 20, 21].map(|trial| leader.engine.study().rests_on(trial)), [9, 9, 10]);
+        run(&mut leader, tries, slots, slots.into());
+        fates(&leader)
+    };
+    assert_eq!(extended(1), extended(16));
+}
+
+#[test]
 fn the_median_rule_does_too() {
     let median = PolicyKind::Median { grace_epochs: 1, min_trials: 2 };
     let fates = same_on_any(searched(16, 4, SamplerKind::Random, median));
@@ -196,6 +228,24 @@ fn a_wanted_configuration_is_tried_next() {
     let config = &leader.engine.study().trials[3].config;
     assert_eq!(config["rate"], 0.5.into());
     assert!(config.contains_key("kind"), "what it lacked was drawn");
+}
+
+#[test]
+fn a_change_with_a_known_idempotency_key_is_ignored() {
+    let creation = searched(3, 1, SamplerKind::Random, PolicyKind::None);
+    let (mut leader, tries) = Leader::with_nodes(creation.clone(), [offer(1, 0..PARTITIONS)]);
+    run(&mut leader, tries, 1, 1);
+    let key = |name: &str| Some(Digest::of(name.as_bytes()));
+    let config = Config::from([("rate".to_owned(), 0.5.into())]);
+    for name in ["first", "first", "second"] {
+        leader.settle(Event::ConfigWanted(config.clone()).once(key(name)));
+    }
+    assert_eq!(leader.engine.study().enqueued.len(), 2);
+    for trials in [4, 5] {
+        let budget = Budget { trials: Some(trials), ..creation.spec.budget };
+        leader.settle(Event::BudgetWanted(budget).once(key("third")));
+    }
+    assert_eq!(leader.engine.study().creation.spec.budget.trials, Some(4));
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn paused_for_storage() -> Record {
 }
 
 fn paused_for(what: &str) -> Record {
-    Record::StudyPaused { cause: Pause::DataLost(format!("no living node holds {what}")) }
+    Record::StudyPaused { cause: Pause::DataLost(format!("no live node holds {what}")) }
 }
 
 #[test]

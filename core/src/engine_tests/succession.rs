@@ -60,7 +60,7 @@ fn a_result_of_the_earlier_term_is_refused_when_the_unit_was_started_again() {
     let (earlier, mut second) = succeeded();
     let again = only(&second.persist());
     let result = second.output_of(earlier, 0.5);
-    assert_eq!(second.tell(Event::UnitRunning(earlier)), []);
+    assert_eq!(second.tell(Event::UnitRunning(earlier)), [Command::StopUnit(earlier)]);
     assert_eq!(second.tell(Event::UnitFinished(earlier, result.clone())), []);
     assert_eq!(appended(&second.finish(again, 0.5)), [commit(again, 0, result.clone())]);
     assert_eq!(second.tell(Event::UnitFinished(earlier, result)), [], "committed already");
@@ -81,7 +81,7 @@ fn what_does_not_fit_the_trial_is_not_inherited() {
         Try { slot: slot(2, 0), ..earlier },
     ];
     for misfit in misfits {
-        assert_eq!(second.tell(Event::UnitRunning(misfit)), []);
+        assert_eq!(second.tell(Event::UnitRunning(misfit)), [Command::StopUnit(misfit)]);
         assert_eq!(second.tell(Event::UnitFinished(misfit, result.clone())), [], "{misfit:?}");
         assert_eq!(second.tell(Event::UnitFailed(misfit, Failure::TrainerLost)), []);
     }

@@ -2,29 +2,38 @@
 
 use crate::engine::Try;
 use crate::ids::{NodeId, SlotId, TrialId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The units under way, by slot and by trial.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Running {
     slots: BTreeMap<SlotId, Try>,
-    trials: BTreeMap<TrialId, SlotId>,
+    /// The attempts whose results can still count.
+    trials: BTreeMap<TrialId, BTreeSet<SlotId>>,
 }
 
 impl Running {
     pub(super) fn begin(&mut self, attempt: Try) {
         self.end(attempt.slot);
-        self.trials.insert(attempt.unit.trial, attempt.slot);
+        self.trials.entry(attempt.unit.trial).or_default().insert(attempt.slot);
         self.slots.insert(attempt.slot, attempt);
     }
 
     pub(super) fn end(&mut self, slot: SlotId) {
         let ended = self.slots.remove(&slot);
         if let Some(trial) = ended.map(|attempt| attempt.unit.trial)
-            && self.trials.get(&trial) == Some(&slot)
+            && let Some(slots) = self.trials.get_mut(&trial)
         {
-            self.trials.remove(&trial);
+            slots.remove(&slot);
+            if slots.is_empty() {
+                self.trials.remove(&trial);
+            }
         }
+    }
+
+    /// A unit of the trial is committed: its other attempt only occupies a slot from now on.
+    pub(super) fn supersede(&mut self, trial: TrialId) {
+        self.trials.remove(&trial);
     }
 
     /// A node has only its first `slots` slots left.
@@ -39,8 +48,8 @@ impl Running {
     }
 
     /// What a trial runs.
-    pub(super) fn of(&self, trial: TrialId) -> Option<&Try> {
-        self.on(*self.trials.get(&trial)?)
+    pub(super) fn of(&self, trial: TrialId) -> Vec<&Try> {
+        self.trials.get(&trial).into_iter().flatten().filter_map(|slot| self.on(*slot)).collect()
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -4,7 +4,7 @@
 use super::{Ask, History, Measured, Outcome, Sampler, sampler};
 use crate::models::Models;
 use crate::space::Space;
-use crate::spec::{Direction, SamplerKind};
+use crate::spec::{Direction, SamplerKind, Search};
 use crate::value::Config;
 use thiserror::Error;
 
@@ -43,7 +43,7 @@ pub enum NotTold {
     #[error("there is no trial {0}: its configuration has not been asked for")]
     Unknown(usize),
     /// Each objective has one value.
-    #[error("{found} values were told, expected {expected}, one for each objective")]
+    #[error("got {found} values, expected {expected}, one for each objective")]
     Values {
         /// How many were told.
         found: usize,
@@ -74,6 +74,11 @@ impl AskAndTell {
     /// The same, for so many trials in all: some samplers plan ahead. Without this it is 100.
     pub fn planned(self, trials: u32) -> Self {
         Self { planned: trials, ..self }
+    }
+
+    /// The same with the initial design of a study's search.
+    pub(super) fn like(self, search: &Search) -> Self {
+        Self { history: History::of(search), ..self }
     }
 
     /// The next trial: its number and its configuration. `None` if there is nothing left to try. May be

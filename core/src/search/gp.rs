@@ -14,7 +14,7 @@ mod scores;
 mod warp;
 
 use super::seen::Seen;
-use super::{Ask, FIRST, Sampler};
+use super::{Ask, Sampler};
 use crate::space::Point;
 use crate::value::Config;
 use candidates::Candidates;
@@ -36,7 +36,7 @@ pub struct Gp;
 impl Sampler for Gp {
     fn propose(&self, ask: &Ask<'_>) -> Option<Config> {
         let seen = Seen::of(ask.history);
-        if ask.history.len() < FIRST {
+        if ask.history.is_designing() {
             return seen.unseen(ask);
         }
         let point = most_promising(ask, &seen);

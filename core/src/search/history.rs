@@ -1,6 +1,8 @@
 //! What samplers know of the trials before: where each lies, and what came of it.
 
+use super::FIRST;
 use crate::space::{Point, Space};
+use crate::spec::Search;
 use crate::value::Config;
 
 /// Points and outcomes, in the order in which they were proposed.
@@ -8,6 +10,10 @@ use crate::value::Config;
 pub struct History {
     points: Vec<Point>,
     outcomes: Vec<Outcome>,
+    /// The size of the initial design, if it is not the usual one.
+    design: Option<usize>,
+    /// It is of a study without a [`super::Adaptation`], whose proposals must not change.
+    pub(super) is_legacy: bool,
 }
 
 /// What came of a configuration.
@@ -43,6 +49,20 @@ impl History {
     /// Nothing.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Nothing yet, of a study's search.
+    pub(crate) fn of(search: &Search) -> Self {
+        Self {
+            design: Some(search.design()),
+            is_legacy: search.adaptation.is_none(),
+            ..Self::new()
+        }
+    }
+
+    /// Whether the next trial belongs to the initial design.
+    pub(crate) fn is_designing(&self) -> bool {
+        self.len() < self.design.unwrap_or(FIRST)
     }
 
     /// A configuration was proposed; its place.

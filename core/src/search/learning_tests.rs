@@ -257,3 +257,15 @@ fn a_hundred_parameters_are_not_too_many() {
         assert!(late(&configs, cost) < 0.8 * late(&configs[..30], cost), "{kind:?}");
     }
 }
+
+#[test]
+fn a_gaussian_process_avoids_divergence_that_its_trend_leads_into() {
+    // Two fifths of the space diverge, and the cost falls towards them.
+    let diverges = |config: &Config| number(config, "a") > 0.6;
+    let outcome = |it: &Config| if diverges(it) { Outcome::Failed } else { told(distance(it)) };
+    let (failed, usable): (Vec<_>, Vec<_>) =
+        searched(SamplerKind::Gp, &square(), 50, outcome).into_iter().partition(diverges);
+    assert!(failed.len() <= 10, "{} trials failed", failed.len());
+    let best = usable.iter().map(distance).fold(f64::INFINITY, f64::min);
+    assert!(best < 0.06, "{best}, where 0.04 is possible");
+}

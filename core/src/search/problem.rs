@@ -1,10 +1,10 @@
 //! What samplers are measured by: functions whose minimum is known (the usual ones of the literature,
 //! one with categories and whole numbers, one with conditions), and tables of measured results.
 
-use super::AskAndTell;
 use super::spread::Spread;
+use super::{AskAndTell, LagRule};
 use crate::space::{Condition, Domain, Scale, Space};
-use crate::spec::{Direction, SamplerKind};
+use crate::spec::{Direction, Inputs, SamplerKind, Search};
 use crate::value::{Config, Value};
 use std::f64::consts::{PI, TAU};
 
@@ -61,20 +61,38 @@ impl Problem {
         under_way: usize,
         seed: u64,
     ) -> Vec<f64> {
-        let (space, directions) = (self.space.clone(), [Direction::Minimize]);
-        let mut search = AskAndTell::new(space, sampler, &directions, seed).planned(trials as u32);
-        let (mut open, mut best) = (std::collections::VecDeque::new(), f64::INFINITY);
-        let mut regrets = Vec::new();
-        while regrets.len() < trials {
-            while open.len() < under_way.max(1) && regrets.len() + open.len() < trials {
-                let Some(asked) = search.ask() else { return regrets };
-                open.push_back(asked);
+        let lag = under_way.saturating_sub(1) as u32;
+        let mut search = self.search(sampler);
+        search.inputs = Inputs::Named { lag };
+        search.adapt(LagRule::Fixed);
+        self.regrets_of(&search, trials, seed)
+    }
+
+    /// The same for a study that states only its sampler and its number of trials.
+    pub fn default_regrets(&self, sampler: SamplerKind, trials: usize, seed: u64) -> Vec<f64> {
+        let mut search = self.search(sampler);
+        search.inputs = Inputs::Named { lag: search.default_lag(trials as u32) };
+        search.adapt(LagRule::Growing);
+        self.regrets_of(&search, trials, seed)
+    }
+
+    fn search(&self, sampler: SamplerKind) -> Search {
+        Search { sampler, ..Search::new(self.space.clone()) }
+    }
+
+    fn regrets_of(&self, search: &Search, trials: usize, seed: u64) -> Vec<f64> {
+        let asked =
+            AskAndTell::new(self.space.clone(), search.sampler, &[Direction::Minimize], seed);
+        let mut asked = asked.planned(trials as u32).like(search);
+        let (mut values, mut told, mut regrets) = (Vec::new(), 0, Vec::<f64>::new());
+        for trial in 0..trials {
+            while told < search.rests_on(trial as u32) as usize {
+                asked.tell(told, &values[told..=told]).expect("it was asked for");
+                told += 1;
             }
-            let Some((trial, config)) = open.pop_front() else { break };
-            let value = (self.value)(&config);
-            best = best.min(value - self.least);
-            regrets.push(best);
-            search.tell(trial, &[value]).expect("it was asked for");
+            let Some((_, config)) = asked.ask() else { break };
+            values.push((self.value)(&config));
+            regrets.push(regrets.last().unwrap_or(&f64::INFINITY).min(values[trial] - self.least));
         }
         regrets
     }

@@ -179,6 +179,7 @@ impl World {
     pub(super) fn plan_commit(&mut self, term: Term) {
         let slow = self.random.chance(0.02);
         let delay = if slow { self.random.from(50..=800) } else { self.random.from(2..=20) };
+        let delay = delay + self.scenario.unequal.round_trip_millis;
         let at = Moment(self.now.0 + delay).max(self.committed_at);
         self.committed_at = at;
         self.plan(at.millis_since(self.now), Happening::Committed(term));
@@ -188,7 +189,10 @@ impl World {
         for record in records {
             if let ClusterRecord::Study { study, entry } = record {
                 match &entry.record {
-                    Record::UnitCommitted(_) => self.outcome.commits += 1,
+                    Record::UnitCommitted(commit) => {
+                        self.outcome.commits += 1;
+                        self.audit_commit(*study, commit);
+                    }
                     Record::TrialRolledBack { .. } => self.outcome.rollbacks += 1,
                     Record::StudyEnded { .. } => self.outcome.millis = self.now.0,
                     _ => {}

@@ -23,6 +23,8 @@ pub(super) enum Fault {
     Vanished(usize),
     /// A machine stands still for a while.
     Frozen(usize),
+    /// The same for so many milliseconds.
+    FrozenFor(usize, u64),
     /// Nothing comes through between two machines; in one direction only, perhaps.
     Cut(usize, usize, bool),
     /// A machine talks with nobody.
@@ -91,7 +93,8 @@ impl World {
             Fault::AllKilled => (0..self.machines.len()).for_each(|at| self.kill(at)),
             Fault::Wiped(at) => self.wipe(at),
             Fault::Vanished(at) => self.vanish(at),
-            Fault::Frozen(at) => self.freeze(at),
+            Fault::Frozen(at) => self.freeze(at, None),
+            Fault::FrozenFor(at, millis) => self.freeze(at, Some(millis)),
             Fault::Cut(a, b, one_way) => {
                 let millis = self.random.from(200..=40_000);
                 self.cut(a, b, millis);
@@ -286,11 +289,11 @@ impl World {
             && best.all(|state| elsewhere(&state))
     }
 
-    fn freeze(&mut self, at: usize) {
+    fn freeze(&mut self, at: usize, millis: Option<u64>) {
         if !self.machines[at].is_up() {
             return;
         }
-        let millis = self.random.from(300..=45_000);
+        let millis = millis.unwrap_or_else(|| self.random.from(300..=45_000));
         let until = Moment(self.now.0 + millis);
         let machine = &mut self.machines[at];
         machine.frozen_until = machine.frozen_until.max(until);

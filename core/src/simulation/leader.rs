@@ -1,6 +1,5 @@
 //! The hands of a simulated leader: what the product's state machine wants is done here.
 
-use super::machine::CLASS;
 use super::world::{Happening, World};
 use crate::cluster::{ClusterEvent, ClusterRecord, Leader, LeaderCommand, Life, Presence, Ticket};
 use crate::ids::{Moment, Term};
@@ -25,7 +24,8 @@ pub(super) struct Leading {
 impl Leading {
     pub(super) fn new(at: usize, term: Term, world: &World) -> Self {
         let (catalog, replicas) = (&world.catalog, world.scenario.replicas);
-        let leader = Leader::new(catalog, term, CLASS, replicas, world.now);
+        let leader =
+            Leader::new(catalog, term, world.scenario.unequal.class_of(at), replicas, world.now);
         let boot = world.machines[at].boot;
         Self { at, boot, leader, batches: VecDeque::new(), wakes: None }
     }

@@ -11,7 +11,7 @@ use crate::resources::Capacity;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The numerics class of all machines.
+/// The numerics class of most machines.
 pub(super) const CLASS: Digest = Digest([7; 32]);
 
 /// Few, so that reports come in parts.
@@ -115,7 +115,7 @@ impl Machine {
     }
 
     /// A process starts.
-    pub(super) fn start(&mut self) {
+    pub(super) fn start(&mut self, numerics: Digest) {
         self.boot += 1;
         self.id = self.next_id.take().unwrap_or(self.id);
         self.silent_since = None;
@@ -123,7 +123,8 @@ impl Machine {
             node: self.id,
             life: self.life(),
             slots: self.slots,
-            numerics: CLASS,
+            numerics,
+            device: None,
             blobs_a_letter: BLOBS_A_LETTER,
             capacity: Some(Capacity::new(2, 4, 1 << 30, None)),
         };

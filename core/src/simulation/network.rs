@@ -83,6 +83,7 @@ impl World {
         }
         let slow = !here && self.random.chance(0.03);
         let delay = if slow { self.random.from(10..=1500) } else { self.random.from(0..=5) };
+        let delay = delay + if here { 0 } else { self.scenario.unequal.round_trip_millis / 2 };
         let twice = !here && self.random.chance(self.scenario.duplicates);
         let way = usize::from(a > b);
         let link = self.link(a, b);

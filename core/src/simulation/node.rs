@@ -3,6 +3,7 @@
 use super::machine::Job;
 use super::states::output;
 use super::transfers::Waiting;
+use super::unequal::BROKEN;
 use super::world::{Happening, World};
 use crate::cluster::StudyId;
 use crate::cluster::node::{NodeCommand, NodeEvent};
@@ -27,7 +28,7 @@ impl World {
         if machine.is_up() || machine.gone {
             return;
         }
-        machine.start();
+        machine.start(self.scenario.unequal.class_of(at));
         let boot = machine.boot;
         self.plan(BEAT_MILLIS, Happening::Beaten { machine: at, boot });
     }
@@ -60,6 +61,7 @@ impl World {
             NodeCommand::Run(study, start) => self.begin(at, study, start),
             NodeCommand::Stop(slot) => {
                 if let Some(job) = machine.jobs.remove(&slot) {
+                    self.count_work(at, &job);
                     let stopped = Event::UnitFailed(job.start.attempt, Failure::Stopped);
                     self.tell(at, NodeEvent::Ended(job.study, stopped, None));
                 }
@@ -101,7 +103,7 @@ impl World {
         let (hangs, size) = (plan.hangs, plan.size(attempt.unit.trial));
         let mut millis =
             (plan.unit_millis as f64 * size * self.machines[at].slowness * jitter) as u64;
-        if self.obstacle(at, study, &attempt).is_some() {
+        if self.is_broken_for(at, plan) || self.obstacle(at, study, &attempt).is_some() {
             millis = 1;
         }
         let hangs = self.random.chance(hangs);
@@ -151,6 +153,7 @@ impl World {
             self.outcome.crashes += 1;
             return self.kill(at);
         }
+        self.count_work(at, &job);
         let millis = self.now.millis_since(job.began);
         let event = match self.result(at, study, &attempt, millis) {
             Ok(output) => Event::UnitFinished(attempt, output),
@@ -177,6 +180,9 @@ impl World {
         let Some(plan) = self.plan_of(study).cloned() else {
             return Err(Failure::StorageBroken("no such study".to_owned()));
         };
+        if self.is_broken_for(at, &plan) {
+            return Err(Failure::Refused(BROKEN.to_owned()));
+        }
         let unit = attempt.unit;
         let panics = plan.always_panics(unit.trial) || self.random.chance(plan.panics);
         let machine = &mut self.machines[at];

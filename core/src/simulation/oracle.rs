@@ -18,6 +18,7 @@ pub(super) fn judge(world: &World) -> Result<(), String> {
         // One that was removed was judged then.
         judge_study(world, id, listed).map_err(|what| format!("{id}: {what}"))?;
     }
+    world.judge_waste()?;
     judge_disks(world)
 }
 
@@ -42,7 +43,8 @@ pub(super) fn judge_study(world: &World, id: StudyId, listed: &Listed) -> Result
     if study.trials.len() as u64 != expected {
         return Err(format!("{} trials of {expected}", study.trials.len()));
     }
-    study.trials.iter().try_for_each(|trial| check_trial(plan, study, trial))
+    let mut trials = study.trials.iter().filter(|trial| !world.excuses(trial));
+    trials.try_for_each(|trial| check_trial(plan, study, trial))
 }
 
 /// Nothing lies anywhere that nobody needs, and what is kept lies on two nodes.

@@ -1,6 +1,7 @@
 //! What a simulated cluster starts from: machines, studies, and how bad the weather is.
 
 use super::study::StudyPlan;
+use super::unequal::Unequal;
 use crate::random::Random;
 
 /// A machine of the cluster.
@@ -48,6 +49,8 @@ pub struct Scenario {
     pub losses: f64,
     /// How often leaders look at the nodes, in milliseconds.
     pub look_millis: u64,
+    /// How its machines and links differ.
+    pub unequal: Unequal,
 }
 
 impl Scenario {
@@ -56,10 +59,11 @@ impl Scenario {
         let mut scenario = Self::draw_without_programs(seed);
         let mut random = Random::new(!seed);
         scenario.studies.iter_mut().for_each(|study| study.draw_program(&mut random));
+        scenario.unequal = Unequal::draw(scenario.machines.len(), &mut random);
         scenario
     }
 
-    /// The same with built-in models only. Named scenarios depend on its draws.
+    /// The same with built-in models only, and nothing [`Unequal`]. Named scenarios depend on its draws.
     pub fn draw_without_programs(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0xc105_7e25_eed0_0002);
         let voters = random.pick(&[1, 3, 3, 3, 5]);
@@ -84,6 +88,7 @@ impl Scenario {
             duplicates: if weather < 0.15 { 0.0 } else { random.real() * 0.1 },
             losses: if weather < 0.4 { 0.0 } else { random.real() * 0.03 },
             look_millis: random.pick(&[250, 500, 1000]),
+            unequal: Unequal::default(),
             machines,
             studies,
         }

@@ -145,8 +145,14 @@ impl StudyPlan {
         spec.keep = self.program.map(|_| 2);
         let fingerprint = Digest::of(name.as_bytes());
         let validation = blob("validation");
-        let manifest =
-            Manifest { partitions, validation, test: None, problem: String::new(), code: None };
+        let manifest = Manifest {
+            partitions,
+            validation,
+            test: None,
+            problem: String::new(),
+            code: None,
+            shards: None,
+        };
         Creation { spec, manifest, document: String::new(), fingerprint, stated: None }
     }
 }

@@ -53,6 +53,8 @@ impl World {
             return transfer.waiting.push(who);
         }
         let left = self.transfer_millis.get(&blob).copied().unwrap_or(1);
+        let left =
+            left * (1 + self.scenario.unequal.congestion) + self.scenario.unequal.round_trip_millis;
         let (boot, waiting) = (self.machines[at].boot, vec![who]);
         let transfer = Transfer { boot, sources, visits: 0, left, from: None, waiting };
         self.transfers.insert((at, blob), transfer);

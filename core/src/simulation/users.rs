@@ -115,9 +115,7 @@ impl World {
             self.users.submissions[at] = Submission::Planned(self.now);
             return;
         }
-        let sizes = creation.manifest.partitions.iter().map(|blob| blob.bytes);
-        let sizes: Vec<u64> = sizes.collect();
-        let placement = coordinator.plan(&sizes);
+        let placement = coordinator.plan_study(&creation);
         let priority = self.scenario.studies[at].priority;
         let creation = Box::new(creation);
         self.lead(self.term, ClusterEvent::Created { creation, placement, priority });

@@ -11,6 +11,7 @@ use crate::cluster::{Catalog, ClusterEvent, Letter, Life, News, Order, StudyId, 
 use crate::engine::Event;
 use crate::ids::{Digest, Fence, Moment, NodeId, SlotId, Term};
 use crate::record::{Creation, Entry};
+use crate::spec::Scheduling;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A history that takes more steps than this has lost its way.
@@ -105,7 +106,11 @@ impl World {
         let machines = scenario.machines.iter().enumerate();
         let machines: Vec<Machine> = machines.map(|(at, spec)| Machine::new(at, spec)).collect();
         let studies = scenario.studies.iter().enumerate();
-        let creations: Vec<Creation> = studies.map(|(at, plan)| plan.creation(at)).collect();
+        let mut creations: Vec<Creation> = studies.map(|(at, plan)| plan.creation(at)).collect();
+        for creation in creations.iter_mut().filter(|_| scenario.unequal.mixed_numerics) {
+            creation.spec.scheduling =
+                Some(Scheduling { mixed_numerics: true, ..Scheduling::default() });
+        }
         let mut world = Self {
             seed,
             random: Random::new(seed),
@@ -148,6 +153,9 @@ impl World {
             let stormy = world.scenario.stormy_millis;
             let (fault, delay) = (world.draw_fault(), world.random.from(0..=stormy));
             world.plan(delay, Happening::Struck(fault));
+        }
+        if let Some((machine, at, millis)) = world.scenario.unequal.freeze {
+            world.plan(at.0, Happening::Struck(Fault::FrozenFor(machine, millis)));
         }
         if let Some(kills) = world.scenario.kills {
             world.plan(kills.every_millis, Happening::Struck(Fault::KilledInTurn));

@@ -86,13 +86,13 @@ pub enum DomainError {
         high: Value,
     },
     /// A logarithmic range that reaches zero or below.
-    #[error("is logarithmic and starts at {0}, expected a low above 0")]
+    #[error("has a log scale and low {0}, expected a low above 0")]
     LogOfZero(Value),
     /// A step that leads nowhere, or out of the range at once.
-    #[error("has step {0}, expected one above 0 that is not longer than the range")]
+    #[error("has step {0}, expected a step above 0 and no larger than the range")]
     Step(Value),
     /// Whole numbers with a step between them that is none.
-    #[error("has step {0} between integers, expected an integer")]
+    #[error("has step {0} in an integer range, expected an integer")]
     BrokenStep(Value),
     /// A bound that is not finite.
     #[error("has a bound that is not finite")]
@@ -101,7 +101,7 @@ pub enum DomainError {
     #[error("has points = 0, expected at least 1")]
     NoPoints,
     /// A grid over a continuous range without a number of points.
-    #[error("is continuous, and a grid needs `points = N` to cut it")]
+    #[error("is continuous, and a grid needs `points = N` to discretise it")]
     NeedsPoints,
     /// More values than a list or a grid may have.
     #[error("has {found} values, expected at most {most}")]

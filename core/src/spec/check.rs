@@ -72,7 +72,10 @@ pub enum SpecError {
         expected: u64,
     },
     /// A parameter depends on itself or on nothing.
-    #[error("the conditions of parameter {name:?} lead in a circle, or to no searched parameter")]
+    #[error(
+        "the conditions of parameter {name:?} are cyclic, or refer to a parameter that is not \
+         searched"
+    )]
     Condition {
         /// Its name.
         name: String,
@@ -83,13 +86,15 @@ pub enum SpecError {
     )]
     Population,
     /// A result from before the study does not say as much as one of the study.
-    #[error("a known result has another number of values, expected {0}, one for each objective")]
+    #[error(
+        "a warm-start result has the wrong number of values, expected {0}, one for each objective"
+    )]
     Known(usize),
     /// Nothing reaches it.
-    #[error("the target is no number")]
+    #[error("the target is not a number")]
     Target,
     /// Nothing says how many trials there are.
-    #[error("no number of trials, expected one, since only a grid knows its own")]
+    #[error("the number of trials is missing; only a grid search can omit it")]
     NoTrials,
 }
 
@@ -107,6 +112,14 @@ impl Creation {
     /// The first reason why it cannot.
     pub fn check(&self) -> Result<(), SpecError> {
         within("partitions", self.manifest.partitions.len() as u64, PARTITIONS)?;
+        if let Some(shards) = &self.manifest.shards {
+            let partitions = self.manifest.partitions.len() as u32;
+            within(
+                "partitions of shards",
+                shards.partitions.len() as u64,
+                partitions..=partitions,
+            )?;
+        }
         self.spec.check()
     }
 }
@@ -146,6 +159,9 @@ impl Search {
         }
         if let Inputs::Named { lag } = self.inputs {
             within("lag", lag.into(), LAGS)?;
+        }
+        if let Some(adaptation) = self.adaptation {
+            within("initial design", adaptation.design.into(), 1..=LAGS.end() + 1)?;
         }
         self.check_policy(epochs)?;
         if self.known.iter().any(|known| known.values.len() != objectives) {
@@ -251,7 +267,7 @@ mod tests {
             "epochs = 4294967295: expected 1 to 1000000"
         );
         let no_trials = refused(|creation| creation.spec.budget.trials = None);
-        assert!(no_trials.starts_with("no number of trials"), "{no_trials}");
+        assert!(no_trials.starts_with("the number of trials is missing"), "{no_trials}");
         for name in ["", "a/b", "../x", "a b", "a\nb", "é", &"x".repeat(65)] {
             let error = refused(|creation| creation.spec.name = name.to_owned());
             assert!(error.starts_with("the name "), "{error}");

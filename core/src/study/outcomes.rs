@@ -2,7 +2,7 @@
 
 use super::{Contradiction, Phase, Study};
 use crate::ids::{Digest, Epoch, TrialId};
-use crate::record::{Commit, End};
+use crate::record::{Commit, Conclusion, End};
 use crate::trial::{Best, Trial};
 use crate::unit::Failure;
 use std::cmp::{Ordering, Reverse};
@@ -11,7 +11,40 @@ use std::collections::BTreeMap;
 /// Further distinct warnings are only in the trials' logs.
 const WARNINGS_MAX: usize = 16;
 
+/// A study gives up after this many trials that all fail alike.
+const ALIKE_MIN: usize = 8;
+
 impl Study {
+    /// Whether its code seems to fail for every configuration, so that it proposes no more trials.
+    pub fn fails_always(&self) -> bool {
+        self.fails_always
+    }
+
+    /// Whether it has ended before its budget because [`Study::fails_always`].
+    pub fn gave_up(&self) -> bool {
+        self.fails_always
+            && self.phase == Phase::Ended(Conclusion::TrialsSpent)
+            && (self.trials.len() as u64) < self.trials_max()
+    }
+
+    /// No trial has a result, and enough have failed with one error, which no parameter explains: each
+    /// has had several values. Trials from before a retry or an extension do not count.
+    pub(super) fn has_only_one_error(&self) -> bool {
+        if self.health.has_result() {
+            return false;
+        }
+        let [(_, failed)] = &self.failures()[..] else { return false };
+        let new = failed.iter().filter(|id| id.0 as usize >= self.ended_with);
+        let new: Vec<&Trial> = new.filter_map(|id| self.trial(*id)).collect();
+        let is_error =
+            |trial: &&Trial| matches!(&trial.end, Some(End::Failed(it)) if it.may_be_the_nodes());
+        let varies =
+            |name: &String| new.iter().any(|it| it.config.get(name) != new[0].config.get(name));
+        let domains = self.creation.spec.search.space.domains.iter();
+        let mut searched = domains.filter(|(_, domain)| domain.values_len() != Some(1));
+        new.len() >= ALIKE_MIN && new.iter().all(is_error) && searched.all(|(name, _)| varies(name))
+    }
+
     /// The failed trials, grouped by error, most frequent first. Errors that differ only in numbers
     /// are one group, shown by its first.
     pub fn failures(&self) -> Vec<(String, Vec<TrialId>)> {
@@ -92,7 +125,7 @@ impl Study {
         self.trials[id.0 as usize].retry();
         self.consider(id);
         if matches!(self.phase, Phase::Ended(_)) {
-            self.phase = Phase::Running;
+            (self.phase, self.fails_always) = (Phase::Running, false);
         }
         Ok(())
     }

@@ -86,14 +86,14 @@ fn nothing_happens_to_a_trial_that_has_ended() {
         assert_eq!(why(refusal(path.clone(), record)), "the trial has ended");
     }
     let overdue = refusal(path, decided(0, 1, Decision::Stop));
-    assert_eq!(why(overdue), "the trial is in epoch 1 and waits for no decision");
+    assert_eq!(why(overdue), "the trial is in epoch 1 and is not waiting for a decision");
 }
 
 #[test]
 fn a_unit_is_committed_once_in_its_epoch_and_in_its_turn() {
     let begun = vec![proposed(0), committed(train(0, 1, 0), state(0, 1, 1), 0.5)];
     let refused = |unit| why(refusal(begun.clone(), committed(unit, state(0, 9, 9), 0.5)));
-    assert_eq!(refused(train(0, 1, 0)), "it is committed already");
+    assert_eq!(refused(train(0, 1, 0)), "it is already committed");
     assert_eq!(refused(train(0, 2, 1)), "the trial is in epoch 1");
     assert_eq!(refused(train(0, 1, 2)), "there are only 2 partitions");
     assert_eq!(refused(validation(0, 1)), "only 1 of 2 partitions are visited");
@@ -105,11 +105,11 @@ fn a_validated_epoch_waits_for_its_decision_and_gets_only_one() {
     path.extend(epoch_of(0, 1, 2, 0.5));
     let undecided = path[..path.len() - 1].to_vec();
     let again = committed(validation(0, 1), state(0, 1, 2), 0.5);
-    assert_eq!(why(refusal(undecided.clone(), again)), "epoch 1 waits for a decision");
+    assert_eq!(why(refusal(undecided.clone(), again)), "epoch 1 is waiting for a decision");
     let early = why(refusal(undecided, decided(0, 2, Decision::Continue)));
-    assert_eq!(early, "the trial is in epoch 1 and waits for no decision");
+    assert_eq!(early, "the trial is in epoch 1 and is not waiting for a decision");
     let twice = why(refusal(path, decided(0, 1, Decision::Continue)));
-    assert_eq!(twice, "the trial is in epoch 2 and waits for no decision");
+    assert_eq!(twice, "the trial is in epoch 2 and is not waiting for a decision");
 }
 
 #[test]

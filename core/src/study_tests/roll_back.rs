@@ -62,8 +62,8 @@ fn a_refused_roll_back_says_what_is_missing() {
     let refused = study.apply(&at(99, rolled_back(0, 1, 1))).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "roll-back of trial 0 to epoch 1 after 1 partitions does not fit: \
-         no checkpoint of that progress is kept"
+        "roll-back of trial 0 to epoch 1 after 1 partitions is invalid: no checkpoint is kept \
+         for that point"
     );
 }
 

@@ -36,7 +36,7 @@ impl Coordinator {
             return Vec::new();
         }
         let mates: Vec<(NodeId, &Host)> =
-            self.hosts.iter().filter(|(_, host)| host.numerics == study.class()).collect();
+            self.hosts.iter().filter(|(_, host)| study.suits(host)).collect();
         if mates.is_empty() {
             let (class, others) = (study.class(), self.hosts.iter().count());
             return vec![Cause::NoNodeOfClass { class, others }];
@@ -51,6 +51,11 @@ impl Coordinator {
         }
         causes.extend(self.data_without_room(study, &mates));
         causes.extend(self.want_of_space(engine));
+        if causes.is_empty() && engine.running_len() == 0 && !study.quarantined.is_empty() {
+            causes.push(Cause::Quarantined {
+                nodes: self.names_of(study.quarantined.iter().copied()),
+            });
+        }
         if causes.is_empty() && engine.running_len() == 0 {
             causes.extend(self.want_of_slots(id, study, &mates));
         }
@@ -62,7 +67,7 @@ impl Coordinator {
         causes
     }
 
-    fn name(&self, node: NodeId) -> String {
+    pub(super) fn name(&self, node: NodeId) -> String {
         self.names.get(&node).cloned().unwrap_or_else(|| node.0.to_string())
     }
 
@@ -74,15 +79,16 @@ impl Coordinator {
     fn needed_data(study: &LedStudy) -> Vec<(Step, Digest, u64, BTreeSet<NodeId>)> {
         let manifest = &study.study().creation.manifest;
         let none = Vec::new();
-        let partitions = (0..).map(PartitionId).zip(&manifest.partitions);
-        let partitions = partitions.map(|(id, blob)| {
-            let holders = study.placement.get(id.0 as usize).unwrap_or(&none);
-            (Step::Train(id), blob.digest, blob.bytes, holders.iter().copied().collect())
+        let partitions = (0..study.study().partitions()).map(|at| {
+            let holders = study.placement.get(at as usize).unwrap_or(&none);
+            (Step::Train(PartitionId(at)), holders.iter().copied().collect::<BTreeSet<_>>())
         });
         let all = study.placement.iter().flatten().copied().collect();
-        let validation = &manifest.validation;
-        let validation = (Step::Validate, validation.digest, validation.bytes, all);
-        partitions.chain([validation]).collect()
+        let steps = partitions.chain([(Step::Validate, all)]);
+        let blobs = |(step, holders): (Step, BTreeSet<NodeId>)| {
+            manifest.blobs_of(step).map(move |it| (step, it.digest, it.bytes, holders.clone()))
+        };
+        steps.flat_map(blobs).collect()
     }
 
     /// Whether a study has paused because no node that should have this data can read it. Copies that
@@ -95,6 +101,9 @@ impl Coordinator {
     /// Nodes that have a blob, as [`Coordinator::holders`]; nobody if a study waits for it in vain.
     pub fn readers(&self, blob: &Digest) -> Vec<NodeId> {
         let waits = |study: &LedStudy| {
+            if !matches!(study.study().phase, Phase::Paused(Pause::DataLost(_))) {
+                return false;
+            }
             let mut needed = Self::needed_data(study).into_iter();
             needed.any(|(step, digest, ..)| digest == *blob && Self::waits_for(study, step))
         };
@@ -106,11 +115,12 @@ impl Coordinator {
     fn lost_data(&self, study: &LedStudy) -> Vec<Cause> {
         let mut lost: BTreeMap<BTreeSet<NodeId>, Vec<String>> = BTreeMap::new();
         for (step, blob, _, mut holders) in Self::needed_data(study) {
-            let mates = |(_, host): (NodeId, &Host)| host.numerics == study.class();
+            let mates = |(_, host): (NodeId, &Host)| study.suits(host);
             let unread = || Self::waits_for(study, step) && self.hosts.holders(&blob).any(mates);
             if self.hosts.holders(&blob).next().is_none() || unread() {
                 holders.extend(self.hosts.holders(&blob).map(|(node, _)| node));
-                lost.entry(holders).or_default().push(step.to_string());
+                let name = study.manifest().describe(step, |it| it.digest == blob);
+                lost.entry(holders).or_default().push(name);
             }
         }
         let cause = |(holders, data): (BTreeSet<NodeId>, Vec<String>)| {
@@ -126,9 +136,7 @@ impl Coordinator {
         let room = mates.iter().map(|(_, host)| host.room).max().unwrap_or_default();
         let stuck = |blob: &Digest, bytes: u64| {
             let mut holders = self.hosts.holders(blob).peekable();
-            bytes > room
-                && holders.peek().is_some()
-                && holders.all(|(_, host)| host.numerics != study.class())
+            bytes > room && holders.peek().is_some() && holders.all(|(_, host)| !study.suits(host))
         };
         let mut needed = Self::needed_data(study).into_iter();
         let (step, _, bytes, _) = needed.find(|(_, blob, bytes, _)| stuck(blob, *bytes))?;

@@ -1,4 +1,5 @@
-//! Moves a study to another numerics class when no node of its own class is left.
+//! A study starts in the numerics class with the most slots, and moves to another one when no node of
+//! its own is left.
 //!
 //! The study gets a new engine and a new term. That term's `TermBegan` record names the new class,
 //! so the journal says which class computed each unit.
@@ -7,6 +8,7 @@ use super::Coordinator;
 use super::led_study::LedStudy;
 use crate::cluster::record::{ClusterRecord, StudyId};
 use crate::ids::{Digest, Moment};
+use crate::spec::Spec;
 use std::collections::BTreeMap;
 
 /// How long a study waits for a node of its class that may only be restarting.
@@ -19,7 +21,8 @@ impl Coordinator {
         for id in stranded.map(|(id, _)| id).collect::<Vec<_>>() {
             let until = waits.get(&id).copied().unwrap_or(Moment(self.now.0 + CLASS_WAIT_MILLIS));
             let is_due = until <= self.now || self.all_members_stay();
-            match self.largest_class() {
+            match self.studies.get(id).and_then(|it| self.largest_class(&it.study().creation.spec))
+            {
                 Some(class) if is_due && self.can_change_class(id) => self.change_class(id, class),
                 Some(_) => _ = self.class_waits.insert(id, until),
                 None => {}
@@ -33,7 +36,8 @@ impl Coordinator {
     }
 
     fn is_stranded(&self, study: &LedStudy) -> bool {
-        self.hosts.iter().all(|(_, host)| host.draining || host.numerics != study.class())
+        let spec = &study.study().creation.spec;
+        self.hosts.iter().all(|(_, host)| !host.can_run(spec) || host.numerics != study.class())
     }
 
     /// Whether there is no node to wait for, as in a local run.
@@ -41,13 +45,15 @@ impl Coordinator {
         self.names.keys().all(|node| self.hosts.get(*node).is_some_and(|host| !host.draining))
     }
 
-    /// The class with the most slots.
-    fn largest_class(&self) -> Option<Digest> {
+    /// The class with the most slots for this study; of equals, the leader's.
+    pub(super) fn largest_class(&self, spec: &Spec) -> Option<Digest> {
         let mut slots: BTreeMap<Digest, u32> = BTreeMap::new();
-        for (_, host) in self.hosts.iter().filter(|(_, host)| !host.draining) {
+        for (_, host) in self.hosts.iter().filter(|(_, host)| host.can_run(spec)) {
             *slots.entry(host.numerics).or_default() += host.slots;
         }
-        slots.into_iter().max_by_key(|(_, slots)| *slots).map(|(class, _)| class)
+        let largest =
+            slots.into_iter().max_by_key(|(class, slots)| (*slots, *class == self.numerics));
+        largest.map(|(class, _)| class)
     }
 
     /// Its engine has nothing in flight, and it does not depend on an absent node for its data.

@@ -249,10 +249,11 @@ impl Coordinator {
 
     /// Wants the copies of these checkpoints that should be made.
     fn want_states(&mut self, study: StudyId, states: Vec<StateToCopy>) {
-        for StateToCopy { state, home, durable } in states {
+        for StateToCopy { state, home, durable, only_hops } in states {
             let away = |home: &NodeId| self.hosts.get(*home).is_some_and(|it| !it.holds(&state));
             let hop = home.filter(away).map(|home| (home, Purpose::Hop));
-            let safety = || Some((self.spare_for(&state, study)?, Purpose::Safety));
+            let spare = || self.spare_for(&state, study).map(|node| (node, Purpose::Safety));
+            let safety = || if only_hops { None } else { spare() };
             if let Some((node, purpose)) = hop.or_else(safety) {
                 self.copies.want(Wanted { node, blob: state, durable, purpose, study });
             }
@@ -278,8 +279,8 @@ impl Coordinator {
     /// Where a second copy of a checkpoint of `study` should go, if there is only one. A node of
     /// another numerics class runs none of its units, so it is the last resort.
     fn spare_for(&self, state: &Digest, study: StudyId) -> Option<NodeId> {
-        let class = self.studies.get(study)?.class();
-        let is_mate = |host: &Host| !host.draining && host.numerics == class;
+        let study = self.studies.get(study)?;
+        let is_mate = |host: &Host| !host.draining && study.suits(host);
         let mates = self.hosts.iter().filter(|(_, host)| is_mate(host));
         let among_mates = mates.take(2).count() >= 2;
         let stays = |host: &Host| !host.draining && (!among_mates || is_mate(host));
@@ -297,8 +298,8 @@ impl Coordinator {
     pub(super) fn want_data(&mut self, study: StudyId) {
         let Some(led) = self.studies.live_one(study) else { return };
         let manifest = &led.study().creation.manifest;
-        let placed = manifest.partitions.iter().zip(&led.placement);
-        let placed = placed.flat_map(|(blob, holders)| holders.iter().map(move |it| (*it, blob)));
+        let placed =
+            led.placed().flat_map(|(blob, holders)| holders.iter().map(move |it| (*it, blob)));
         let nodes = self.hosts.nodes();
         let everybody = nodes.flat_map(|node| manifest.shared().map(move |blob| (node, blob)));
         for (node, Blob { digest: blob, .. }) in placed.chain(everybody) {
@@ -314,15 +315,14 @@ impl Coordinator {
     /// nodes where the data was to lie, not as having it: that may be lost.
     pub fn data_lacking(&self, id: StudyId) -> usize {
         let Some(study) = self.studies.live_one(id) else { return 0 };
-        let replicas = (self.replicas as usize).max(1);
-        let open = self.rooms(&study.class()).len();
+        let replicas = self.replicas_of(study.manifest()).max(1) as usize;
+        let open = self.rooms_of(study).len();
         let lacking = |blob, placed: usize| {
             let having = self.hosts.holders(blob).count();
             replicas.min(open.max(placed)).max(1).saturating_sub(having)
         };
         let manifest = &study.study().creation.manifest;
-        let partitions = manifest.partitions.iter().zip(&study.placement);
-        let partitions = partitions.map(|(blob, holders)| lacking(&blob.digest, holders.len()));
+        let partitions = study.placed().map(|(blob, holders)| lacking(&blob.digest, holders.len()));
         let nodes: BTreeSet<NodeId> = study.placement.iter().flatten().copied().collect();
         let shared = manifest.shared().map(|blob| lacking(&blob.digest, nodes.len()));
         partitions.sum::<usize>() + shared.sum::<usize>()
@@ -331,6 +331,6 @@ impl Coordinator {
     /// How many more nodes there would have to be for as many copies of a study's data as are wanted.
     pub fn nodes_lacking(&self, id: StudyId) -> usize {
         let Some(study) = self.studies.live_one(id) else { return 0 };
-        (self.replicas as usize).saturating_sub(self.rooms(&study.class()).len())
+        (self.replicas_of(study.manifest()) as usize).saturating_sub(self.rooms_of(study).len())
     }
 }

@@ -1,6 +1,8 @@
 //! When a draining node may leave, and which of its copies still count until then.
 
 use super::Coordinator;
+use super::host::Host;
+use super::led_study::LedStudy;
 use crate::ids::{Digest, NodeId};
 use crate::record::Manifest;
 
@@ -26,6 +28,33 @@ impl Coordinator {
         let states = self.studies.all().flat_map(|(_, study)| study.states_to_copy());
         let mut needed = data.chain(states.map(|to_copy| to_copy.state));
         self.is_idle(node) && !needed.any(|blob| host.holds(&blob) && is_only_here(&blob))
+    }
+
+    /// What draining a node would do to the studies that have no other node like it, in words.
+    pub fn drain_warnings(&self, node: NodeId) -> Vec<String> {
+        let Some(host) = self.hosts.get(node) else { return Vec::new() };
+        let warning = |study: &LedStudy| {
+            let (spec, own) = (&study.study().creation.spec, self.name(node));
+            let is_able = |(id, it): &(NodeId, &Host)| {
+                *id != node && it.can_run(spec) && !study.quarantined.contains(id)
+            };
+            let able = || self.hosts.iter().filter(is_able);
+            if !host.can_run(spec) || !study.suits(host) || able().any(|(_, it)| study.suits(it)) {
+                return None;
+            }
+            Some(match able().next() {
+                None => format!(
+                    "only {own} can run {}, which will wait until such a node joins",
+                    spec.name
+                ),
+                Some(_) => format!(
+                    "{own} is the last node of the numerics class of {}, which will move to another \
+                     class and no longer be bit-reproducible",
+                    spec.name
+                ),
+            })
+        };
+        self.studies.live().filter_map(|(_, study)| warning(study)).collect()
     }
 
     /// How many blobs of a new study must be uploaded before it is accepted. A copy on a draining

@@ -175,7 +175,7 @@ impl Coordinator {
     /// Looks for data on nodes on which it is not placed.
     pub(super) fn find_misplaced_data(&mut self) {
         for (_, study) in self.studies.all() {
-            for (blob, placed) in study.partitions().iter().zip(&study.placement) {
+            for (blob, placed) in study.placed() {
                 let holders = self.hosts.holders(&blob.digest).map(|(id, _)| id);
                 for node in holders.filter(|node| !placed.contains(node)) {
                     if self.is_useless_on(node, &blob.digest) {
@@ -198,11 +198,11 @@ impl Coordinator {
         // Nobody but an upload: it is placed where it is.
         needing.peek().is_some()
             && needing.all(|study| {
-                let places = study.partitions().iter().zip(&study.placement);
-                let mut places = places.filter(|(data, _)| data.digest == *blob).peekable();
+                let mut places = study.places_of(blob).peekable();
                 !study.keeps(blob)
+                    && !study.manifest().is_in_place()
                     && places.peek().is_some()
-                    && places.all(|(_, holders)| {
+                    && places.all(|holders| {
                         let has = |holder: &NodeId| self.hosts.hold(*holder, blob);
                         !holders.contains(&node) && !holders.is_empty() && holders.iter().all(has)
                     })

@@ -1,7 +1,10 @@
 //! The nodes as the coordinator knows them: what they compute with, and who has which blob.
 
 use crate::ids::{Digest, NodeId, Stamp};
+use crate::program::ProgramSpec;
+use crate::record::Blob;
 use crate::resources::Capacity;
+use crate::spec::Spec;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node that is there.
@@ -14,6 +17,8 @@ pub(super) struct Host {
     pub(super) room: u64,
     pub(super) draining: bool,
     pub(super) capacity: Option<Capacity>,
+    /// The kind of its device; `None` if its release does not say.
+    pub(super) device: Option<String>,
     /// Its heartbeats are late.
     pub(super) suspected: bool,
     /// Changed by [`Hosts`] alone.
@@ -24,7 +29,41 @@ impl Host {
     /// A node of which it is not known yet what it has.
     pub(super) fn new(boot: u64, slots: u32, numerics: Digest, room: u64, draining: bool) -> Self {
         let held = BTreeMap::new();
-        Self { boot, slots, numerics, room, draining, capacity: None, suspected: false, held }
+        Self {
+            boot,
+            slots,
+            numerics,
+            room,
+            draining,
+            capacity: None,
+            device: None,
+            suspected: false,
+            held,
+        }
+    }
+
+    /// Whether its arithmetic suits a study that is led in `class`.
+    pub(super) fn suits(&self, spec: &Spec, class: Digest) -> bool {
+        self.has_device_for(spec) && (self.numerics == class || spec.runs_in_any_class())
+    }
+
+    fn has_device_for(&self, spec: &Spec) -> bool {
+        spec.device().zip(self.device.as_deref()).is_none_or(|(wanted, own)| wanted == own)
+    }
+
+    /// Whether it could run one trial of a study if it ran nothing else.
+    pub(super) fn has_resources_for(&self, spec: &Spec) -> bool {
+        let fits =
+            |it: &ProgramSpec| self.capacity.is_some_and(|own| own.fits(&it.resources, &[]) > 0);
+        spec.program.as_ref().is_none_or(fits)
+    }
+
+    /// Whether it stays, and could compute a study that were led in its class.
+    pub(super) fn can_run(&self, spec: &Spec) -> bool {
+        !self.draining
+            && self.slots > 0
+            && self.has_device_for(spec)
+            && self.has_resources_for(spec)
     }
 
     /// Whether it offers the same as before, blobs apart.
@@ -40,6 +79,10 @@ impl Host {
 
     pub(super) fn holds(&self, blob: &Digest) -> bool {
         self.held.contains_key(blob)
+    }
+
+    pub(super) fn holds_all<'a>(&self, mut blobs: impl Iterator<Item = &'a Blob>) -> bool {
+        blobs.all(|blob| self.holds(&blob.digest))
     }
 }
 

@@ -7,12 +7,12 @@ use crate::cluster::record::Wanted;
 use crate::engine::{Engine, Event, StateToCopy};
 use crate::ids::{Digest, Moment, NodeId, PartitionId, Seq, Term};
 use crate::membership::Offer;
-use crate::record::Blob;
+use crate::record::{Blob, Manifest};
 use crate::resources::Request;
 use crate::study::{Phase, Study};
 use crate::trial::Trial;
 use crate::unit::Step;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A study's state at the leader.
 enum State {
@@ -34,8 +34,12 @@ pub(super) struct LedStudy {
     pub(super) placement: Placement,
     /// What users want of it.
     pub(super) wanted: Wanted,
+    /// The nodes that the diary knows to be quarantined, and to be slow.
+    pub(super) quarantined: BTreeSet<NodeId>,
+    pub(super) slow: BTreeSet<NodeId>,
     class: Digest,
-    data: BTreeSet<Digest>,
+    /// Of each blob: its size, and the partitions that it is part of.
+    data: BTreeMap<Digest, (u64, Vec<usize>)>,
     /// It is over, and somebody wants more of it.
     reopened: bool,
 }
@@ -44,11 +48,32 @@ impl LedStudy {
     /// A study of which `records` records are in the journal.
     pub(super) fn new(study: Study, records: u64, priority: u32, placement: Placement) -> Self {
         let manifest = &study.creation.manifest;
-        let data = manifest.blobs().map(|blob| blob.digest).collect();
+        let mut data: BTreeMap<Digest, (u64, Vec<usize>)> = BTreeMap::new();
+        for at in 0..manifest.partitions.len() {
+            for blob in manifest.partition(at) {
+                data.entry(blob.digest).or_insert((blob.bytes, Vec::new())).1.push(at);
+            }
+        }
+        for blob in manifest.shared() {
+            data.entry(blob.digest).or_insert((blob.bytes, Vec::new()));
+        }
         let class = Digest([0; 32]);
+        let quarantined = study.health.quarantined().map(|(node, _)| node).collect();
         let (state, wanted) = (State::Still(Box::new(study)), Wanted::Running);
         let label = Label::default();
-        Self { state, records, priority, label, placement, wanted, class, data, reopened: false }
+        Self {
+            state,
+            records,
+            priority,
+            label,
+            placement,
+            wanted,
+            quarantined,
+            slow: BTreeSet::new(),
+            class,
+            data,
+            reopened: false,
+        }
     }
 
     /// Somebody wants more of a study that is over.
@@ -134,36 +159,35 @@ impl LedStudy {
         self.class
     }
 
-    /// Its partitions, by number.
-    pub(super) fn partitions(&self) -> &[Blob] {
-        &self.study().creation.manifest.partitions
+    pub(super) fn manifest(&self) -> &Manifest {
+        &self.study().creation.manifest
+    }
+
+    /// The blobs of its partitions, each with the nodes that it is placed on.
+    pub(super) fn placed(&self) -> impl Iterator<Item = (&Blob, &Vec<NodeId>)> {
+        let partitions = self.placement.iter().enumerate();
+        partitions.flat_map(|(at, nodes)| self.manifest().partition(at).map(move |it| (it, nodes)))
+    }
+
+    /// The nodes that one of its blobs is placed on, for each partition that has it.
+    pub(super) fn places_of(&self, blob: &Digest) -> impl Iterator<Item = &Vec<NodeId>> {
+        let partitions = self.data.get(blob).into_iter().flat_map(|(_, partitions)| partitions);
+        partitions.filter_map(|at| self.placement.get(*at))
     }
 
     /// Its partitions and its validation rows.
     pub(super) fn data(&self) -> impl Iterator<Item = &Digest> {
-        self.data.iter()
-    }
-
-    /// The data that a step works on.
-    pub(super) fn data_of(&self, step: Step) -> Option<Digest> {
-        let manifest = &self.study().creation.manifest;
-        match step {
-            Step::Train(partition) => {
-                manifest.partitions.get(partition.0 as usize).map(|blob| blob.digest)
-            }
-            Step::Validate => Some(manifest.validation.digest),
-        }
+        self.data.keys()
     }
 
     /// Whether this is a partition of it, or its validation rows.
     pub(super) fn has_data(&self, blob: &Digest) -> bool {
-        self.data.contains(blob)
+        self.data.contains_key(blob)
     }
 
     /// How large this blob is, if it is data of the study.
     pub(super) fn bytes_of_data(&self, blob: &Digest) -> Option<u64> {
-        let mut data = self.study().creation.manifest.blobs();
-        self.has_data(blob).then(|| data.find(|it| it.digest == *blob))?.map(|it| it.bytes)
+        self.data.get(blob).map(|(bytes, _)| *bytes)
     }
 
     /// Whether this is a checkpoint that it needs.
@@ -184,15 +208,14 @@ impl LedStudy {
 
     /// All blobs that it needs.
     pub(super) fn blobs(&self) -> BTreeSet<Digest> {
-        self.data.iter().copied().chain(self.kept()).collect()
+        self.data.keys().copied().chain(self.kept()).collect()
     }
 
     /// The checkpoints that should lie on two nodes.
     pub(super) fn states_to_copy(&self) -> Vec<StateToCopy> {
-        let best = |state| StateToCopy { state, home: None, durable: true };
         match &self.state {
             State::Live(engine) => engine.states_to_copy(),
-            _ => self.lasting().map(best).collect(),
+            _ => self.lasting().map(StateToCopy::lasting).collect(),
         }
     }
 
@@ -206,7 +229,7 @@ impl LedStudy {
     /// What must not be lost when it is over: the best states, the test rows and the code.
     fn lasting(&self) -> impl Iterator<Item = Digest> {
         let (study, manifest) = (self.study(), &self.study().creation.manifest);
-        let data = manifest.test.iter().chain(&manifest.code).map(|blob| blob.digest);
+        let data = manifest.test_blobs().chain(&manifest.code).map(|blob| blob.digest);
         self.best().into_iter().chain(data).chain(study.top_states())
     }
 
@@ -222,23 +245,32 @@ impl LedStudy {
 
     /// Whether a node could run one of its trials if it ran nothing else.
     pub(super) fn fits_on(&self, host: &Host) -> bool {
-        self.request()
-            .is_none_or(|request| host.capacity.is_some_and(|it| it.fits(&request, &[]) > 0))
+        host.has_resources_for(&self.study().creation.spec)
     }
 
-    /// What a node has for this study, as an event; `None` for a node of another class.
-    pub(super) fn joined(&self, node: NodeId, host: &Host, class: Digest) -> Option<Event> {
-        if host.numerics != class {
+    /// Whether a node's arithmetic suits it.
+    pub(super) fn suits(&self, host: &Host) -> bool {
+        host.suits(&self.study().creation.spec, self.class)
+    }
+
+    /// What a node has for this study, as an event; `None` for a node that does not suit it.
+    pub(super) fn joined(&self, node: NodeId, host: &Host) -> Option<Event> {
+        if !self.suits(host) {
             return None;
         }
         let manifest = &self.study().creation.manifest;
-        let blobs = manifest.partitions.iter().zip(&self.placement).zip(0..);
-        let held = blobs.filter_map(|((blob, holders), id)| {
-            let rank = holders.iter().position(|holder| *holder == node)?;
-            host.holds(&blob.digest).then_some((PartitionId(id), rank as u32))
+        // A program's one partition goes to all nodes. One that was away need not wait for its place.
+        let spec = &self.study().creation.spec;
+        let is_everywhere =
+            spec.keeps_slots() && manifest.partitions.len() == 1 && host.can_run(spec);
+        let held = self.placement.iter().zip(0..).filter_map(|(holders, id)| {
+            let rank = holders.iter().position(|holder| *holder == node);
+            let rank = rank.or(is_everywhere.then_some(holders.len()))?;
+            host.holds_all(manifest.partition(id as usize))
+                .then_some((PartitionId(id), rank as u32))
         });
         let partitions = held.collect();
-        let validation = host.holds(&manifest.validation.digest);
+        let validation = host.holds_all(manifest.blobs_of(Step::Validate));
         let slots = if self.fits_on(host) { host.slots } else { 0 };
         let offer = Offer { slots, partitions, validation };
         Some(Event::NodeJoined { node, boot: host.boot, offer })

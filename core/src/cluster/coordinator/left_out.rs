@@ -1,7 +1,8 @@
 //! Cuts between nodes: one that cannot fetch a checkpoint which others have is left out for a while.
 //! The checkpoint is not lost, and its trial has not failed.
 
-use super::{Coordinator, REPLACE_MILLIS};
+use super::led_study::LedStudy;
+use super::{ClusterCommand, Coordinator, REPLACE_MILLIS};
 use crate::cluster::record::StudyId;
 use crate::deadlines::Deadlines;
 use crate::engine::{Event, Try};
@@ -78,17 +79,28 @@ impl Coordinator {
     /// Data that a node could not read is not there any more, and is fetched anew from others.
     pub(super) fn replace_unusable_data(&mut self, study: StudyId, event: &Event) {
         let Event::UnitFailed(attempt, Failure::DataUnusable(_)) = event else { return };
-        let data = self.studies.get(study).and_then(|led| led.data_of(attempt.unit.step));
-        let Some(blob) = data.filter(|_| self.is_under_way(study, attempt)) else { return };
-        let node = attempt.slot.node;
-        if self.hosts.holders(&blob).any(|(id, _)| id != node) {
-            self.remove_from(node, blob);
-        } else {
-            self.hosts.remove_blob(node, &blob);
+        let Some(led) = self.studies.get(study).filter(|_| self.is_under_way(study, attempt))
+        else {
+            return;
+        };
+        let (node, has_shards) = (attempt.slot.node, led.manifest().shards.is_some());
+        let blobs: Vec<Digest> =
+            led.manifest().blobs_of(attempt.unit.step).map(|blob| blob.digest).collect();
+        for blob in &blobs {
+            if !has_shards && self.hosts.holders(blob).any(|(id, _)| id != node) {
+                self.remove_from(node, *blob);
+            } else {
+                self.hosts.remove_blob(node, blob);
+            }
+        }
+        if has_shards {
+            // The node has dropped the bad shards, and its report brings back the others.
+            self.commands.push_back(ClusterCommand::Ask { node });
         }
         self.want_data(study);
         // Others may work on the same data.
-        let others = self.studies.live().filter(|(id, led)| *id != study && led.has_data(&blob));
+        let shares = |led: &LedStudy| blobs.iter().any(|blob| led.has_data(blob));
+        let others = self.studies.live().filter(|(id, led)| *id != study && shares(led));
         let others: Vec<StudyId> = others.map(|(id, _)| id).collect();
         others.into_iter().for_each(|id| self.offer_anew(id, node));
     }

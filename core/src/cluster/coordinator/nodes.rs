@@ -11,8 +11,19 @@ use crate::ids::{Digest, Moment, NodeId, Stamp};
 
 impl Coordinator {
     pub(super) fn node_reported(&mut self, report: Report) {
-        let Report { node, boot, name, slots, numerics, room, mut held, draining, told, capacity } =
-            report;
+        let Report {
+            node,
+            boot,
+            name,
+            slots,
+            numerics,
+            room,
+            mut held,
+            draining,
+            told,
+            capacity,
+            device,
+        } = report;
         let known_boot = self.hosts.get(node).map(|host| host.boot);
         if known_boot.is_some_and(|known| known > boot) {
             return;
@@ -38,7 +49,7 @@ impl Coordinator {
         self.absent.remove(&node);
         self.drained.remove(&node);
         let mut host = Host::new(boot, slots, numerics, room, draining);
-        host.capacity = capacity;
+        (host.capacity, host.device) = (capacity, device);
         let same = self.hosts.meet(node, host);
         self.hosts.leave_news(node, &mut held);
         held.retain(|(blob, stamp)| {
@@ -169,7 +180,9 @@ impl Coordinator {
             return;
         };
         let (draining, suspected) = (host.draining, host.suspected);
-        if let Some(event) = study.joined(node, host, study.class()) {
+        let class = host.numerics;
+        if let Some(event) = study.joined(node, host) {
+            self.studies.engine_mut(id).into_iter().for_each(|it| it.set_class(node, class));
             self.tell(id, event);
             if suspected {
                 self.tell(id, Event::NodeSuspected(node));

@@ -25,6 +25,7 @@ enum Topic {
     Joined(NodeId),
     Left(NodeId),
     Elected,
+    Excluded(u32),
     Data(u32),
 }
 
@@ -34,17 +35,22 @@ impl Topic {
             Happening::NodeJoined { node, .. } => Some(Topic::Joined(*node)),
             Happening::NodeLeft { node, .. } => Some(Topic::Left(*node)),
             Happening::LeaderElected { .. } => Some(Topic::Elected),
-            Happening::DataMoved { study } => {
-                // Two studies that share a topic are only noted more rarely.
-                let sum = study
-                    .bytes()
-                    .fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
-                Some(Topic::Data(sum))
+            Happening::DataMoved { study } => Some(Topic::Data(checksum(&[study]))),
+            Happening::NodeQuarantined { study, name, .. }
+            | Happening::NodeReadmitted { study, name }
+            | Happening::NodeSlow { study, name, .. } => {
+                Some(Topic::Excluded(checksum(&[study, name, what.kind()])))
             }
             // People do not flood a diary, and every one of their orders counts.
             _ => None,
         }
     }
+}
+
+/// Two things that share a topic are only noted more rarely.
+fn checksum(names: &[&str]) -> u32 {
+    let bytes = names.iter().flat_map(|name| name.bytes());
+    bytes.fold(0, |sum: u32, byte| sum.wrapping_mul(31).wrapping_add(byte.into()))
 }
 
 /// What has happened of a topic in its present window.
@@ -155,14 +161,14 @@ impl Coordinator {
             }
             ClusterEvent::Study { study, event } => {
                 let study = name(study)?;
-                match event {
+                match event.bare() {
                     Event::PauseRequested => Happening::StudyPaused { study },
                     Event::ResumeRequested => Happening::StudyResumed { study },
                     Event::CancelRequested => Happening::StudyCancelled { study },
-                    Event::ConfigWanted(_) | Event::RetryWanted(_) => {
+                    Event::ConfigWanted(..) | Event::RetryWanted(_) => {
                         Happening::StudyEnqueued { study }
                     }
-                    Event::BudgetWanted(_) => Happening::StudyExtended { study },
+                    Event::BudgetWanted(..) => Happening::StudyExtended { study },
                     _ => return None,
                 }
             }

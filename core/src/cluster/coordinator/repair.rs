@@ -7,7 +7,8 @@ use crate::cluster::diary::Happening;
 use crate::cluster::placement::{self, Placement, Room};
 use crate::cluster::record::StudyId;
 use crate::ids::{Digest, Moment, NodeId};
-use crate::record::Blob;
+use crate::record::{Blob, Manifest};
+use crate::spec::Spec;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Coordinator {
@@ -33,8 +34,6 @@ impl Coordinator {
             placed.copied().filter(|node| self.absent.contains(node)).collect();
         let absent: Vec<Room> =
             absent.into_iter().map(|node| Room { node, slots: 1, bytes: 0 }).collect();
-        // Nodes of another class compute nothing for a study, so its data is of no use there.
-        let mut rooms: BTreeMap<Digest, Vec<Room>> = BTreeMap::new();
         let mut moved = Vec::new();
         for id in self.studies.live_ids() {
             let finishing = self.finishing(id);
@@ -47,15 +46,12 @@ impl Coordinator {
                 .chain(absent.iter().copied())
                 .collect();
             let Some(study) = self.studies.get(id) else { continue };
-            let class = study.class();
-            let rooms_here = rooms.entry(class).or_insert_with(|| self.rooms(&class));
-            if let Some(placement) = self.placed_anew(study, rooms_here, &absent) {
+            let absent = if self.has_stray_data(study) { Vec::new() } else { absent };
+            if let Some(placement) = self.placed_anew(study, &self.rooms_of(study), &absent) {
                 self.decided
                     .push(ClusterRecord::Placed { study: id, placement: placement.clone() });
                 self.studies.get_mut(id).expect("it was there").place(placement);
                 moved.push(id);
-                // There is less room now.
-                rooms.clear();
             }
         }
         for id in moved {
@@ -66,6 +62,17 @@ impl Coordinator {
             self.hosts.nodes().collect::<Vec<_>>().iter().for_each(|it| self.offer_anew(id, *it));
         }
         self.find_misplaced_data();
+    }
+
+    /// Whether a partition has none of its holders, but is on a node that could compute it, as after a
+    /// restore. The study then need not wait for those that are absent.
+    fn has_stray_data(&self, study: &LedStudy) -> bool {
+        let spec = &study.study().creation.spec;
+        study.placed().any(|(blob, placed)| {
+            let mut holders = self.hosts.holders(&blob.digest);
+            placed.iter().all(|node| !self.hosts.contains(*node))
+                && holders.any(|(_, host)| host.can_run(spec) && study.suits(host))
+        })
     }
 
     /// Draining nodes on which programs of a study still run. They keep its data until then.
@@ -82,13 +89,16 @@ impl Coordinator {
         if rooms.is_empty() {
             return None;
         }
-        let (replicas, blobs) = (self.replicas, study.partitions());
-        let sizes: Vec<u64> = blobs.iter().map(|blob| blob.bytes).collect();
+        let manifest = study.manifest();
+        let (replicas, sizes) = (self.replicas_of(manifest), sizes_of(manifest));
         let holds = |at: usize, node: NodeId| {
-            blobs.get(at).is_some_and(|blob| self.hosts.hold(node, &blob.digest))
+            self.hosts.get(node).is_some_and(|host| host.holds_all(manifest.partition(at)))
         };
         let counted: Vec<Room> = rooms.iter().chain(absent).copied().collect();
         let mut placement = study.placement.clone();
+        if manifest.is_in_place() {
+            return self.keep_in_place(manifest, &mut placement, &counted).then_some(placement);
+        }
         // Shares change only when nobody is missed: they would move twice.
         let changed = placement::repair(&mut placement, &sizes, &counted, replicas, holds)
             || absent.is_empty()
@@ -96,16 +106,30 @@ impl Coordinator {
         changed.then_some(placement)
     }
 
-    /// Nodes of this numerics class that can take data.
-    pub(super) fn rooms(&self, class: &Digest) -> Vec<Room> {
+    /// On how many nodes each partition should be.
+    pub(super) fn replicas_of(&self, manifest: &Manifest) -> u32 {
+        let own = manifest.shards.as_ref().and_then(|shards| shards.replicas);
+        own.unwrap_or(if manifest.is_in_place() { 1 } else { self.replicas })
+    }
+
+    pub(super) fn rooms_of(&self, study: &LedStudy) -> Vec<Room> {
+        self.rooms(&study.study().creation.spec, study.class())
+    }
+
+    /// The nodes that hold a study's data: those that compute it, and if these are fewer than the
+    /// replicas, others that suit it.
+    pub(super) fn rooms(&self, spec: &Spec, class: Digest) -> Vec<Room> {
         let promised = self.promised();
-        let fits = |host: &Host| !host.draining && host.numerics == *class;
-        let open = self.hosts.iter().filter(|(_, host)| fits(host));
+        let suited =
+            self.hosts.iter().filter(|(_, host)| !host.draining && host.suits(spec, class));
+        let (mut open, others): (Vec<_>, Vec<_>) = suited.partition(|(_, host)| host.can_run(spec));
+        let lacking = (self.replicas as usize).saturating_sub(open.len());
+        open.extend(others.into_iter().take(lacking));
         let room = |(id, host): (NodeId, &Host)| {
             let bytes = host.room.saturating_sub(promised.get(&id).copied().unwrap_or_default());
             Room { node: id, slots: host.slots, bytes }
         };
-        open.map(room).collect()
+        open.into_iter().map(room).collect()
     }
 
     /// Bytes of the data that is to lie on each node and has not arrived there. What nobody has may
@@ -120,9 +144,9 @@ impl Coordinator {
             let manifest = &study.study().creation.manifest;
             let nodes = self.hosts.nodes();
             let everybody = nodes.flat_map(|node| manifest.shared().map(move |blob| (node, blob)));
-            let placed = manifest.partitions.iter().zip(&study.placement);
-            let placed =
-                placed.flat_map(|(blob, holders)| holders.iter().map(move |it| (*it, blob)));
+            let placed = study
+                .placed()
+                .flat_map(|(blob, holders)| holders.iter().map(move |it| (*it, blob)));
             let lacking = everybody.chain(placed).filter(|(node, blob)| lacks(node, blob));
             awaited.extend(lacking.map(|(node, blob)| ((node, blob.digest), blob.bytes)));
         }
@@ -134,4 +158,8 @@ impl Coordinator {
         }
         promised
     }
+}
+
+pub(super) fn sizes_of(manifest: &Manifest) -> Vec<u64> {
+    manifest.partitions.iter().map(|blob| blob.bytes).collect()
 }

@@ -102,6 +102,7 @@ impl World {
             draining: false,
             told: Vec::new(),
             capacity: None,
+            device: None,
         };
         self.tell(ClusterEvent::NodeReported(report));
     }
@@ -458,6 +459,7 @@ fn a_node_of_another_numerics_class_runs_nothing() {
         draining: false,
         told: Vec::new(),
         capacity: None,
+        device: None,
     };
     world.nodes.insert(NodeId(5), Fake { boot: 1, alive: true, ..Fake::default() });
     world.tell(ClusterEvent::NodeReported(report));

@@ -25,10 +25,24 @@ struct Fit<'a> {
     outputs: &'a [f64],
     /// The most likely logarithm of a length scale before anything is known.
     usual: f64,
+    spread: f64,
 }
 
-/// The spread of the logarithm of a length scale.
-const SCALE_SPREAD: f64 = 1.732_050_807_568_877_2;
+/// A normal prior of the logarithm of a length scale.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Prior {
+    /// Added to [`usual_scale`].
+    shift: f64,
+    spread: f64,
+}
+
+impl Prior {
+    /// That of Hvarfner et al.
+    pub(super) const WIDE: Self = Self { shift: 0.0, spread: 1.732_050_807_568_877_2 };
+    /// With few results, the wide one explains noise by short length scales, or ignores parameters.
+    pub(super) const SMOOTH: Self = Self { shift: 0.7, spread: 0.7 };
+}
+
 /// The most likely logarithm of the noise, and its spread.
 const NOISE: (f64, f64) = (-8.0, 3.0);
 /// The spread of the logarithm of the strength of the warp, which is 0 on the average.
@@ -46,12 +60,12 @@ impl Settings {
     }
 
     /// What describes these results best. Only if `is_warped` their outputs are bent as is best.
-    pub(super) fn learned(axes: &[Axis], known: &Known, is_warped: bool) -> Self {
+    pub(super) fn learned(axes: &[Axis], known: &Known, is_warped: bool, prior: Prior) -> Self {
         let len = axes.len();
         if known.is_flat() {
             return Self::usual(len);
         }
-        let fit = Fit::new(axes, known);
+        let fit = Fit::new(axes, known, prior);
         let mut start = vec![fit.usual; len];
         start.extend([NOISE.0, 0.0]);
         let mut bounds = vec![(-5.0, 8.0); len];
@@ -75,7 +89,7 @@ fn usual_scale(parameters: usize) -> f64 {
 }
 
 impl<'a> Fit<'a> {
-    fn new(axes: &[Axis], known: &'a Known) -> Self {
+    fn new(axes: &[Axis], known: &'a Known, prior: Prior) -> Self {
         let outputs = &known.outputs[..known.outputs.len().min(TRIALS_MAX)];
         let points = &known.points[..outputs.len()];
         let squares = |(at, axis): (usize, &Axis)| {
@@ -85,7 +99,12 @@ impl<'a> Fit<'a> {
             (0..points.len()).flat_map(row).collect()
         };
         let squares = axes.iter().enumerate().map(squares).collect();
-        Self { squares, outputs, usual: usual_scale(axes.len()) }
+        Self {
+            squares,
+            outputs,
+            usual: usual_scale(axes.len()) + prior.shift,
+            spread: prior.spread,
+        }
     }
 }
 
@@ -158,7 +177,7 @@ impl Fit<'_> {
             cost += 0.5 * off * off;
             slope[at] += off / spread;
         };
-        (0..scales.len()).for_each(|at| prior(at, self.usual, SCALE_SPREAD));
+        (0..scales.len()).for_each(|at| prior(at, self.usual, self.spread));
         prior(scales.len(), NOISE.0, NOISE.1);
         prior(scales.len() + 1, 0.0, WARP_SPREAD);
         Some((cost, slope))
@@ -180,7 +199,7 @@ mod tests {
     #[test]
     fn slopes_are_those_of_the_likelihood() {
         let known = known();
-        let fit = Fit::new(&[Axis::Line, Axis::Line], &known);
+        let fit = Fit::new(&[Axis::Line, Axis::Line], &known, Prior::SMOOTH);
         let at = [-0.7, 0.2, -5.0, 0.5];
         let (_, slope) = fit.cost(&at);
         for axis in 0..at.len() {
@@ -196,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_parameter_without_effect_has_a_longer_scale() {
-        let settings = Settings::learned(&[Axis::Line, Axis::Line], &known(), true);
+        let settings = Settings::learned(&[Axis::Line, Axis::Line], &known(), true, Prior::WIDE);
         assert!(settings.weights[0] > 3.0 * settings.weights[1], "{:?}", settings.weights);
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct Knowledge {
     pub(super) pending: Vec<Point>,
     /// Whether points have one more coordinate: how long was trained, 1 for the longest.
     pub(super) has_epochs: bool,
+    /// See [`History`].
+    pub(super) is_legacy: bool,
 }
 
 /// A trial that has ended.
@@ -46,7 +48,7 @@ struct Ended<'a> {
 }
 
 impl Known {
-    fn push(&mut self, point: Point, output: f64) {
+    pub(super) fn push(&mut self, point: Point, output: f64) {
         self.points.push(point);
         self.outputs.push(output);
     }
@@ -70,7 +72,8 @@ impl Knowledge {
             }
             point
         };
-        let mut knowledge = Self { has_epochs, ..Self::default() };
+        let mut knowledge =
+            Self { has_epochs, is_legacy: ask.history.is_legacy, ..Self::default() };
         for trial in window(&ended).into_iter().map(|at| &ended[at]) {
             let point = place(trial.point, trial.epochs);
             if let Some(cost) = trial.cost {

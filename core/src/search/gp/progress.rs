@@ -3,7 +3,7 @@
 //! bandits", 2020). Progress depends on the settings, on how far training has come, and on how good a
 //! trial was before.
 
-use super::fit::Settings;
+use super::fit::{Prior, Settings};
 use super::kernel::Axis;
 use super::known::{Knowledge, Known};
 use super::model::Model;
@@ -58,7 +58,8 @@ impl Progress {
             return None;
         }
         let axes = axes(space, &known);
-        let mut model = Model::new(&axes, &Settings::learned(&axes, &known, true), &known);
+        let mut model =
+            Model::new(&axes, &Settings::learned(&axes, &known, true, Prior::WIDE), &known);
         for point in under_way {
             model.add(&self.place(point, from));
         }

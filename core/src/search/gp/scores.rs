@@ -1,6 +1,6 @@
 //! What a proposal is worth.
 
-use super::fit::Settings;
+use super::fit::{Prior, Settings};
 use super::improvement::{log_improvement, log_probability};
 use super::kernel::Axis;
 use super::known::{Knowledge, Known};
@@ -12,6 +12,12 @@ use crate::space::Point;
 const USABLE_MAX: f64 = 0.25;
 /// Fewer results say nothing.
 const RESULTS_MIN: usize = 2;
+
+/// A failed trial counts as a result at this quantile of the costs. Otherwise a trend that leads into
+/// divergence promises more there than any probability of failure outweighs.
+const FAILED_QUANTILE: f64 = 0.8;
+/// The least noise of the model of faults, which would otherwise overshoot at their edge.
+const FAULT_NOISE: f64 = 0.1;
 
 /// Scores points: the logarithm of the expected improvement, times the probability that the point is
 /// usable.
@@ -65,13 +71,26 @@ impl Scores {
     }
 }
 
+fn prior(knowledge: &Knowledge) -> Prior {
+    if knowledge.is_legacy { Prior::WIDE } else { Prior::SMOOTH }
+}
+
 fn objective(axes: &[Axis], knowledge: &Knowledge) -> Option<(Model, f64)> {
     let costs = &knowledge.costs;
     if costs.points.len() < RESULTS_MIN || !knowledge.usable.contains(&true) {
         return None;
     }
-    let mut model = Model::new(axes, &Settings::learned(axes, costs, true), costs);
-    for point in knowledge.failed.iter().chain(&knowledge.pending) {
+    let (mut known, mut failed) = (costs.clone(), knowledge.failed.as_slice());
+    if !knowledge.is_legacy {
+        let mut sorted = costs.outputs.clone();
+        sorted.sort_by(f64::total_cmp);
+        // At least 1, the median, also where most results tie for the best.
+        let poor = sorted[((sorted.len() - 1) as f64 * FAILED_QUANTILE) as usize].max(1.0);
+        std::mem::take(&mut failed).iter().for_each(|point| known.push(point.clone(), poor));
+    }
+    let mut model =
+        Model::new(axes, &Settings::learned(axes, &known, true, prior(knowledge)), &known);
+    for point in failed.iter().chain(&knowledge.pending) {
         model.add(point);
     }
     let measured = costs.points.iter().zip(&knowledge.usable).filter(|(_, is_usable)| **is_usable);
@@ -94,7 +113,10 @@ fn faults(axes: &[Axis], knowledge: &Knowledge) -> Option<(Model, f64)> {
     if faults.points.len() < RESULTS_MIN || faults.is_flat() {
         return None;
     }
-    let settings = Settings::learned(axes, faults, false);
+    let mut settings = Settings::learned(axes, faults, false, prior(knowledge));
+    if !knowledge.is_legacy && !knowledge.failed.is_empty() {
+        settings.noise = settings.noise.max(FAULT_NOISE);
+    }
     Some((Model::new(axes, &settings, faults), settings.warp.bend(USABLE_MAX)))
 }
 

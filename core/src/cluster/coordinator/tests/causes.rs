@@ -52,6 +52,7 @@ impl World {
             draining,
             told,
             capacity: None,
+            device: None,
         }));
     }
 }

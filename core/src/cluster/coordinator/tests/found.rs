@@ -29,6 +29,7 @@ fn report(world: &World, id: NodeId, boot: u64, name: &str) -> ClusterEvent {
         draining: false,
         told: Vec::new(),
         capacity: None,
+        device: None,
     })
 }
 
@@ -172,7 +173,7 @@ fn a_suspected_node_stays_suspected_when_data_arrives() {
     let (mut world, study) = under_way(2);
     let node = NodeId(2);
     world.tell(ClusterEvent::NodeSuspected(node));
-    let data = world.coordinator.studies.get(study).unwrap().partitions()[0].digest;
+    let data = world.coordinator.studies.get(study).unwrap().manifest().partitions[0].digest;
     world.arrives(node, data);
     let engine = world.coordinator.studies.engine(study).unwrap();
     assert!(!engine.view().node(node).unwrap().takes_units());

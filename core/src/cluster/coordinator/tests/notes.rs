@@ -57,7 +57,7 @@ fn who_votes_from_now_on_and_who_no_more_is_noted() {
     vote(&mut world, [1, 3]);
     let entries = world.catalog.diary().entries_from(0).map(|entry| entry.what.to_string());
     let told: Vec<String> = entries.filter(|told| told.contains("vote")).collect();
-    assert_eq!(told, ["node node3 votes from now on", "node node2 votes no more"]);
+    assert_eq!(told, ["node node3 was promoted to voter", "node node2 was demoted to non-voter"]);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn whoever_asks_is_named_if_anything_comes_of_it() {
     ask(&mut world, ClusterEvent::Removed(study));
     let entries = world.catalog.diary().entries_from(0).filter(|entry| entry.by.is_some());
     let told: Vec<String> = entries.map(|entry| entry.what.to_string()).collect();
-    assert_eq!(told, ["study got priority 40", "study was deleted"]);
+    assert_eq!(told, ["the priority of study was set to 40", "study was deleted"]);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn users_are_known_until_they_are_removed() {
     }
     let entries = world.catalog.diary().entries_from(0).filter(|entry| entry.by.is_some());
     let told: Vec<String> = entries.map(|entry| entry.what.to_string()).collect();
-    assert_eq!(told, ["ann has the role user", "ann is no user any more"]);
+    assert_eq!(told, ["ann has the role user", "user ann was removed"]);
 }
 
 #[test]

@@ -91,6 +91,7 @@ impl Twins {
             draining: false,
             told: Vec::new(),
             capacity: None,
+            device: None,
         };
         self.plan(delay, ClusterEvent::NodeReported(report));
     }

@@ -1,0 +1,225 @@
+//! Backup attempts (speculative execution): a unit that takes much longer than others starts again
+//! on a second node. The first result counts, and the other attempt is cancelled. The race also
+//! tells a slow node from an expensive trial.
+
+use super::costs::Kind;
+use super::running::Assignment;
+use super::{Command, Engine, Event, Try};
+use crate::deadlines::Deadlines;
+use crate::hop;
+use crate::ids::{Moment, NodeId, SlotId, TrialId};
+use crate::unit::{Failure, Output};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A unit is overdue after this many times its expected duration, and not before this many
+/// milliseconds. Each backup that does not win doubles both for that node.
+const PATIENCE: f64 = 2.0;
+const PATIENCE_MILLIS_MIN: f64 = 1_000.0;
+const DOUBLINGS_MAX: u32 = 10;
+
+/// How many holders are considered for a backup.
+const HOLDERS_MAX: usize = 64;
+
+/// The units that are watched, and the races that run.
+#[derive(Debug, Default)]
+pub(super) struct Backups {
+    /// When units will be overdue.
+    pub(super) due: Deadlines<SlotId>,
+    /// Units that have nothing to be compared with yet.
+    unwatched: BTreeSet<SlotId>,
+    overdue: BTreeSet<SlotId>,
+    /// For each trial with a backup, the slot of the original.
+    origins: BTreeMap<TrialId, SlotId>,
+    in_vain: BTreeMap<NodeId, u32>,
+}
+
+impl Backups {
+    /// The unit of a slot is over.
+    pub(super) fn forget(&mut self, slot: SlotId) {
+        self.due.remove(&slot);
+        self.unwatched.remove(&slot);
+        self.overdue.remove(&slot);
+    }
+}
+
+impl Engine {
+    /// Sets the time at which the unit of a slot gets a backup.
+    pub(super) fn watch_unit(&mut self, slot: SlotId) {
+        self.backups.forget(slot);
+        let input = self.running.get(slot).and_then(|it| it.attempt.input);
+        if input.is_none_or(|state| self.knows_copy(slot.node, &state)) {
+            self.running.mark_loaded(slot, self.now);
+        }
+        let spec = &self.study.creation.spec;
+        let may_race = |it: &&Assignment| {
+            // A program's validation only reads what its epoch has reported.
+            let is_trivial = spec.keeps_slots() && it.kind == Kind::Validation;
+            let has_backup = self.running.backup_of(it.attempt.unit.trial).is_some();
+            spec.speculates()
+                && self.view.len() > 1
+                && !(self.is_suspect(it.attempt.unit.trial) || is_trivial || has_backup)
+        };
+        let Some(unit) = self.running.get(slot).filter(may_race) else { return };
+        let Some(loaded) = unit.loaded else { return };
+        let Some(expected) = self.costs.elsewhere(&unit.attempt, unit.kind) else {
+            self.backups.unwatched.insert(slot);
+            return;
+        };
+        let in_vain = self.backups.in_vain.get(&slot.node).copied().unwrap_or(0);
+        // A backup that replays earlier epochs costs more.
+        let expected = if self.replays(&unit.attempt) { 2.0 * expected } else { expected };
+        let patience = match self.exclusions.is_slow(slot.node) && in_vain == 0 {
+            true => 0.0,
+            false => {
+                (PATIENCE * (expected + self.costs.delay())).max(PATIENCE_MILLIS_MIN)
+                    * f64::from(1 << in_vain)
+            }
+        };
+        let due = Moment(loaded.0.saturating_add(patience as u64));
+        if due <= self.now {
+            self.backups.overdue.insert(slot);
+        } else {
+            self.backups.due.set(slot, due);
+        }
+    }
+
+    pub(super) fn watch_units_on(&mut self, node: NodeId) {
+        self.running.slots_of(node).into_iter().for_each(|slot| self.watch_unit(slot));
+    }
+
+    /// A unit has finished, to which others can be compared.
+    pub(super) fn watch_unwatched_units(&mut self) {
+        self.backups.unwatched.clone().into_iter().for_each(|slot| self.watch_unit(slot));
+    }
+
+    /// Starts backups of overdue units on idle slots.
+    pub(super) fn start_backups(&mut self) {
+        for origin in self.backups.overdue.clone() {
+            if self.slots_held() >= self.bounds.units_max {
+                return;
+            }
+            let Some(original) = self.running.get(origin).map(|it| it.attempt) else { continue };
+            let (trial, step) = (original.unit.trial, original.unit.step);
+            let holders = self.view.holders(step).take(HOLDERS_MAX).filter(|node| {
+                *node != origin.node
+                    && !self.costs.is_slow(*node)
+                    && !self.study.health.is_in_doubt(*node)
+            });
+            let idle = holders.filter_map(|node| self.planner.idle_slot(node)).next();
+            let Some(slot) = idle.filter(|_| self.can_load(trial)) else { continue };
+            // What was learned since may show that it is not overdue.
+            self.watch_unit(origin);
+            if self.backups.overdue.remove(&origin) {
+                self.backups.origins.insert(trial, origin);
+                self.planner.occupy(slot, self.costs.on(trial, slot.node), self.now);
+                self.launch(hop::Assignment { slot, trial, step }, Kind::Cold);
+            }
+        }
+    }
+
+    /// Cancels the backups that have lost, and notes which units have become overdue.
+    pub(super) fn review_backups(&mut self) {
+        for (trial, origin) in self.backups.origins.clone() {
+            let backup = self.running.backup_of(trial).map(|it| it.attempt);
+            if backup.is_some_and(|backup| self.is_open() && self.is_racing(&backup, origin)) {
+                continue;
+            }
+            backup.into_iter().for_each(|backup| self.cancel(backup));
+            self.backups.origins.remove(&trial);
+            let in_vain = self.backups.in_vain.entry(origin.node).or_default();
+            *in_vain = (*in_vain + 1).min(DOUBLINGS_MAX);
+            self.watch_units_on(origin.node);
+        }
+        while let Some(slot) = self.backups.due.pop_due(self.now) {
+            self.watch_unit(slot);
+        }
+    }
+
+    /// The attempt that a backup can still beat.
+    fn original_of(&self, backup: &Try) -> Option<Assignment> {
+        let original = self.running.get(self.running.slot_of(backup.unit.trial)?).copied();
+        original.filter(|it| (it.attempt.unit, it.attempt.input) == (backup.unit, backup.input))
+    }
+
+    /// A backup that must replay earlier epochs runs on after the original has finished the unit. It
+    /// might otherwise lose every race, however slow the original's node is.
+    fn is_racing(&self, backup: &Try, origin: SlotId) -> bool {
+        let trial = backup.unit.trial;
+        let stays =
+            self.running.slot_of(trial) == Some(origin) || self.residents.on(origin) == Some(trial);
+        self.original_of(backup).is_some() || (stays && self.replays(backup))
+    }
+
+    fn replays(&self, attempt: &Try) -> bool {
+        let trial = self.study.trial(attempt.unit.trial);
+        self.study.creation.spec.keeps_slots()
+            && attempt.input.is_some()
+            && trial.is_some_and(|trial| !trial.resumable)
+    }
+
+    pub(super) fn is_backup(&self, attempt: &Try) -> bool {
+        self.running.backup_of(attempt.unit.trial).is_some_and(|it| it.attempt == *attempt)
+    }
+
+    /// A backup has a result. If it has won, it takes the original's place; whether it has.
+    pub(super) fn backup_finished(&mut self, backup: &Try, output: &Output) -> bool {
+        let id = backup.unit.trial;
+        let (origin, trial) = (self.backups.origins[&id], &self.study.trials[id.0 as usize]);
+        let epochs = trial.last_epoch().0.saturating_sub(trial.born().0).max(1);
+        let epoch_millis = trial.compute_millis as f64 / f64::from(epochs);
+        let replayed = |epochs: u32| epoch_millis * f64::from(epochs);
+        let own_epochs = backup.unit.epoch.0.saturating_sub(trial.born().0);
+        let is_valid = self.objection_to(backup, output).is_none();
+        let Some(original) = self.original_of(backup).filter(|_| is_valid) else {
+            if is_valid {
+                let millis = replayed(own_epochs);
+                self.costs.observe_race(origin.node, millis, output.millis as f64, epoch_millis);
+            }
+            self.cancel(*backup);
+            return false;
+        };
+        // The original is unfinished, and is assumed to be halfway.
+        let elapsed = self.now.millis_since(original.loaded.unwrap_or(self.now)) as f64;
+        let before = if self.replays(backup) { replayed(own_epochs - 1) } else { 0.0 };
+        let usual = self.costs.elsewhere(&original.attempt, original.kind).unwrap_or(0.0);
+        let delay = self.costs.delay();
+        let here = (output.millis as f64).max(usual) + delay;
+        self.costs.observe_race(origin.node, before + 2.0 * elapsed, here, elapsed);
+        self.backups.in_vain.remove(&origin.node);
+        self.cancel(original.attempt);
+        self.promote_backup(&original.attempt)
+    }
+
+    /// A backup's own errors say nothing that the original will not say.
+    pub(super) fn backup_failed(&mut self, backup: &Try, failure: Failure) {
+        self.take_back(backup.slot);
+        if matches!(
+            failure,
+            Failure::StorageFull(_) | Failure::StorageBroken(_) | Failure::DataUnusable(_)
+        ) {
+            self.fail(backup, failure);
+        }
+    }
+
+    /// The backup of an attempt that is gone takes its place; false if there is none.
+    pub(super) fn promote_backup(&mut self, gone: &Try) -> bool {
+        let trial = gone.unit.trial;
+        let backup = self.running.backup_of(trial).map(|it| it.attempt);
+        let Some(backup) = backup.filter(|it| (it.unit, it.input) == (gone.unit, gone.input))
+        else {
+            return false;
+        };
+        self.running.promote(trial);
+        self.backups.origins.remove(&trial);
+        self.watch_timeout(&backup);
+        self.watch_unit(backup.slot);
+        true
+    }
+
+    /// Frees the slot of an attempt whose result will not count, and stops it.
+    fn cancel(&mut self, attempt: Try) {
+        self.take_back(attempt.slot);
+        self.audit(|auditor| auditor.observe_event(&Event::SlotLost(attempt.slot)));
+        self.commands.push_back(Command::StopUnit(attempt));
+    }
+}

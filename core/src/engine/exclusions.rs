@@ -1,0 +1,161 @@
+//! Live nodes that get no units of this study for a while: quarantined ones, and those so slow that
+//! the study ends sooner without them. When the time is over, the next units probe the node.
+
+use super::Engine;
+use crate::ids::{Moment, NodeId};
+use crate::membership::Node;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The first quarantine, in milliseconds. Each failed probe doubles it, up to the maximum.
+pub const QUARANTINE_MILLIS: u64 = 30_000;
+const QUARANTINE_MILLIS_MAX: u64 = 600_000;
+
+/// A slow node is first left out for this many times its unit, and each time that much longer.
+const SLOW_UNITS: u64 = 4;
+const SLOW_MILLIS_MIN: u64 = 1_000;
+const SLOW_MILLIS_MAX: u64 = 3_600_000;
+
+/// Slow nodes that add at most this share of the throughput together are not worth their delays.
+const NEGLIGIBLE: f64 = 0.125;
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Exclusion {
+    /// `None` while the node is being probed.
+    until: Option<Moment>,
+    times: u32,
+}
+
+/// The nodes that are or were excluded.
+#[derive(Debug, Default)]
+pub(super) struct Exclusions {
+    quarantined: BTreeMap<NodeId, Exclusion>,
+    slow: BTreeMap<NodeId, Exclusion>,
+}
+
+impl Exclusions {
+    /// When a node is probed next.
+    pub(super) fn next(&self) -> Option<Moment> {
+        self.quarantined.values().chain(self.slow.values()).filter_map(|it| it.until).min()
+    }
+
+    /// A node has failed; if that was a probe, its quarantine starts again.
+    pub(super) fn probe_failed(&mut self, node: NodeId, now: Moment) {
+        if let Some(probed) = self.quarantined.get_mut(&node).filter(|it| it.until.is_none()) {
+            probed.times += 1;
+            let millis = (QUARANTINE_MILLIS << probed.times.min(8)).min(QUARANTINE_MILLIS_MAX);
+            probed.until = Some(Moment(now.0 + millis));
+        }
+    }
+
+    /// Somebody may have repaired this node, or all of them.
+    pub(super) fn probe_now(&mut self, node: Option<NodeId>) {
+        let chosen = self.quarantined.iter_mut().filter(|(id, _)| node.is_none_or(|it| it == **id));
+        chosen.for_each(|(_, exclusion)| *exclusion = Exclusion::default());
+    }
+
+    pub(super) fn is_slow(&self, node: NodeId) -> bool {
+        self.slow.get(&node).is_some_and(|exclusion| exclusion.until.is_some())
+    }
+}
+
+impl Engine {
+    /// The nodes that are left out for being slow, and how many times slower than others they are.
+    pub fn slow_nodes(&self) -> impl Iterator<Item = (NodeId, f64)> {
+        let slow = self.exclusions.slow.keys().filter(|node| self.exclusions.is_slow(**node));
+        slow.map(|node| (*node, self.costs.slowness_of(*node)))
+    }
+
+    /// Brings the view up to date with the nodes' health and speed.
+    pub(super) fn review_exclusions(&mut self) {
+        self.review_quarantines();
+        self.review_slow_nodes();
+        let all = self.exclusions.quarantined.iter().chain(&self.exclusions.slow);
+        let wanted: BTreeSet<NodeId> =
+            all.filter(|(_, it)| it.until.is_some()).map(|(node, _)| *node).collect();
+        let changed: Vec<_> = wanted.symmetric_difference(self.view.excluded()).copied().collect();
+        for node in changed {
+            self.change_node(node, |view| view.exclude(node, wanted.contains(&node)));
+            self.watch_units_on(node);
+        }
+    }
+
+    fn review_quarantines(&mut self) {
+        let (health, now) = (&self.study.health, self.now);
+        let quarantined = &mut self.exclusions.quarantined;
+        quarantined.retain(|node, _| health.is_quarantined(*node));
+        for (node, _) in health.quarantined() {
+            let until = Some(Moment(now.0 + QUARANTINE_MILLIS));
+            let exclusion = quarantined.entry(node).or_insert(Exclusion { until, times: 0 });
+            exclusion.until.take_if(|until| *until <= now);
+        }
+    }
+
+    fn review_slow_nodes(&mut self) {
+        for (node, exclusion) in &mut self.exclusions.slow {
+            if exclusion.until.take_if(|until| *until <= self.now).is_some() {
+                self.costs.forget_speed(*node);
+            }
+        }
+        let dispensable = self.dispensable_nodes();
+        for (node, exclusion) in &mut self.exclusions.slow {
+            exclusion.until.take_if(|_| !dispensable.contains(node));
+        }
+        for node in dispensable {
+            let unit = self.costs.slow_unit_millis(node);
+            let exclusion = self.exclusions.slow.entry(node).or_default();
+            if exclusion.until.is_none() {
+                exclusion.times += 1;
+                let millis = unit.max(SLOW_MILLIS_MIN) * SLOW_UNITS.pow(exclusion.times.min(8));
+                exclusion.until = Some(Moment(self.now.0 + millis.min(SLOW_MILLIS_MAX.max(unit))));
+            }
+        }
+    }
+
+    /// The slow nodes that the study is better off without, as far as others hold their data.
+    fn dispensable_nodes(&self) -> BTreeSet<NodeId> {
+        let mut slow: Vec<NodeId> = self.costs.slow_nodes().collect();
+        let mut dispensable = BTreeSet::new();
+        if slow.is_empty() {
+            return dispensable;
+        }
+        slow.sort_by(|a, b| self.costs.slowness_of(*b).total_cmp(&self.costs.slowness_of(*a)));
+        let health = &self.study.health;
+        let working =
+            || self.view.nodes().filter(|(id, node)| node.is_open() && !health.is_quarantined(*id));
+        let speed =
+            |(id, node): (NodeId, &Node)| f64::from(node.offer.slots) / self.costs.slowness_of(id);
+        let total: f64 = working().map(speed).sum();
+        let mut dropped = 0.0;
+        for (id, node) in slow.into_iter().filter_map(|id| working().find(|(it, _)| *it == id)) {
+            let slowness = self.costs.slowness_of(id);
+            let faster =
+                || working().filter(|(it, _)| 2.0 * self.costs.slowness_of(*it) <= slowness);
+            let stands_in = |step| {
+                faster().any(|(it, other)| {
+                    other.offer.rank(step).is_some()
+                        && !health.is_in_doubt(it)
+                        && !dispensable.contains(&it)
+                })
+            };
+            let share = speed((id, node)) / total;
+            let is_late = self.is_too_late_for(slowness, faster().map(speed).sum());
+            if (dropped + share <= NEGLIGIBLE || is_late) && node.offer.steps().all(stands_in) {
+                dropped += share;
+                dispensable.insert(id);
+            }
+        }
+        dispensable
+    }
+
+    /// Whether faster nodes of this throughput, in slots, would run out of work before a node of this
+    /// slowness finishes what it starts now.
+    fn is_too_late_for(&self, slowness: f64, throughput: f64) -> bool {
+        let spec = &self.study.creation.spec;
+        let mut trials = self.demand();
+        if let Some(limit) = self.study.lag_limit() {
+            // Later proposals wait for its result.
+            trials = trials.min(limit as usize);
+        }
+        trials as f64 <= throughput * if spec.keeps_slots() { slowness } else { 1.0 }
+    }
+}

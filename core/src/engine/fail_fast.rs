@@ -1,0 +1,21 @@
+//! A study whose first trials all fail with the same error proposes no more, and ends when those
+//! that it has are over. A trial that outlives the failures shows that the code can work.
+
+use super::Engine;
+use crate::ids::Moment;
+
+/// Allowance for attempts that start slowly, in milliseconds.
+const MARGIN_MILLIS: u64 = 5_000;
+
+impl Engine {
+    pub(super) fn withholds_proposals(&self) -> bool {
+        self.study.fails_always() && self.proposals_resume().is_none_or(|at| at > self.now)
+    }
+
+    /// When a running attempt will have outlived every failed one.
+    pub(super) fn proposals_resume(&self) -> Option<Moment> {
+        let running = self.study.fails_always().then(|| self.running.all())?;
+        let oldest = running.map(|assignment| assignment.started).min()?;
+        Some(Moment(oldest.0 + 2 * self.longest_failure + MARGIN_MILLIS))
+    }
+}

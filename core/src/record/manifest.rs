@@ -1,0 +1,172 @@
+//! The blobs that a study's data consists of.
+
+use crate::ids::Digest;
+use crate::unit::Step;
+use minicbor::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+
+/// The blobs of a data set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+pub struct Manifest {
+    /// The partitions in order.
+    #[n(0)]
+    pub partitions: Vec<Blob>,
+    /// The validation rows.
+    #[n(1)]
+    pub validation: Blob,
+    /// The rows that the best model is tested on once the study is over, if there are any.
+    #[n(2)]
+    pub test: Option<Blob>,
+    /// What the data asks of a model, opaque to core.
+    #[n(3)]
+    pub problem: String,
+    /// The archive of the project, unless it runs in place.
+    #[n(4)]
+    #[serde(skip)]
+    pub code: Option<Blob>,
+    /// Set if user code reads the data's files. `partitions`, `validation` and `test` then only sum
+    /// them up, and are in no store.
+    #[n(5)]
+    #[serde(skip)]
+    pub shards: Option<Shards>,
+}
+
+/// A blob of rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+pub struct Blob {
+    /// Its name.
+    #[n(0)]
+    pub digest: Digest,
+    /// Its number of rows; 0 if unknown.
+    #[n(1)]
+    pub rows: u64,
+    /// Its size.
+    #[n(2)]
+    pub bytes: u64,
+}
+
+/// The files of each partition, and of the held-out sets.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Shards {
+    /// By partition.
+    #[n(0)]
+    pub partitions: Vec<Vec<Shard>>,
+    /// The validation set.
+    #[n(1)]
+    pub validation: Vec<Shard>,
+    /// The test set; may be empty.
+    #[n(2)]
+    pub test: Vec<Shard>,
+    /// The files stay on the nodes that had them, and are not rebalanced.
+    #[n(3)]
+    pub in_place: bool,
+    /// Overrides the cluster's number of replicas.
+    #[n(4)]
+    pub replicas: Option<u32>,
+}
+
+/// One file.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Shard {
+    /// Its path below the folder that all files of its pattern share.
+    #[n(0)]
+    pub name: String,
+    /// Its content.
+    #[n(1)]
+    pub blob: Blob,
+}
+
+impl Shards {
+    /// The files that a step reads.
+    pub fn of(&self, step: Step) -> &[Shard] {
+        match step {
+            Step::Train(id) => self.partitions.get(id.0 as usize).map_or(&[], Vec::as_slice),
+            Step::Validate => &self.validation,
+        }
+    }
+
+    /// Training, validation and test files, in this order.
+    pub fn all(&self) -> impl Iterator<Item = &Shard> {
+        self.partitions.iter().flatten().chain(&self.validation).chain(&self.test)
+    }
+}
+
+/// The blobs of `shards`, or else `whole` itself.
+fn stored<'a>(
+    whole: Option<&'a Blob>,
+    shards: Option<&'a [Shard]>,
+) -> impl Iterator<Item = &'a Blob> + Clone {
+    let files = shards.into_iter().flatten().map(|shard| &shard.blob);
+    whole.filter(|_| shards.is_none()).into_iter().chain(files)
+}
+
+fn sum(shards: &[Shard]) -> Blob {
+    let digests: Vec<u8> = shards.iter().flat_map(|shard| shard.blob.digest.0).collect();
+    let total = |part: fn(&Blob) -> u64| shards.iter().map(|shard| part(&shard.blob)).sum();
+    Blob { digest: Digest::of(&digests), rows: total(|it| it.rows), bytes: total(|it| it.bytes) }
+}
+
+impl Manifest {
+    /// Of data that consists of shards, as yet without `problem` and `code`.
+    pub fn of_shards(shards: Shards) -> Self {
+        Self {
+            partitions: shards.partitions.iter().map(|files| sum(files)).collect(),
+            validation: sum(&shards.validation),
+            test: (!shards.test.is_empty()).then(|| sum(&shards.test)),
+            problem: String::new(),
+            code: None,
+            shards: Some(shards),
+        }
+    }
+
+    /// The blobs that a node must hold to run a step.
+    pub fn blobs_of(&self, step: Step) -> impl Iterator<Item = &Blob> + Clone {
+        let whole = match step {
+            Step::Train(id) => self.partitions.get(id.0 as usize),
+            Step::Validate => Some(&self.validation),
+        };
+        stored(whole, self.shards.as_ref().map(|shards| shards.of(step)))
+    }
+
+    /// The blobs of the partition at an index.
+    pub fn partition(&self, at: usize) -> impl Iterator<Item = &Blob> + Clone {
+        self.blobs_of(Step::Train(crate::ids::PartitionId(at as u32)))
+    }
+
+    /// The blobs of the test set.
+    pub fn test_blobs(&self) -> impl Iterator<Item = &Blob> {
+        stored(self.test.as_ref(), self.shards.as_ref().map(|shards| &shards.test[..]))
+    }
+
+    /// All blobs: the partitions in order, then validation, test and code.
+    pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
+        self.data().chain(&self.code)
+    }
+
+    /// What every node has: the validation rows, those of the test, and the code.
+    pub fn shared(&self) -> impl Iterator<Item = &Blob> {
+        self.blobs_of(Step::Validate).chain(self.test_blobs()).chain(&self.code)
+    }
+
+    /// The blobs that can be rebuilt from the data source: all but the code.
+    pub fn data(&self) -> impl Iterator<Item = &Blob> {
+        let partitions = (0..self.partitions.len()).flat_map(|at| self.partition(at));
+        partitions.chain(self.blobs_of(Step::Validate)).chain(self.test_blobs())
+    }
+
+    /// Whether the data is files that stay where they were found.
+    pub fn is_in_place(&self) -> bool {
+        self.shards.as_ref().is_some_and(|shards| shards.in_place)
+    }
+
+    /// A step's data for people: `partition 3`, with the names of the shards that `is_meant` selects.
+    pub fn describe(&self, step: Step, is_meant: impl Fn(&Blob) -> bool) -> String {
+        let shards = self.shards.iter().flat_map(|shards| shards.of(step));
+        let names: Vec<&str> = shards.filter(|it| is_meant(&it.blob)).map(|it| &*it.name).collect();
+        match names.len() {
+            0 => step.to_string(),
+            1..=3 => format!("{step} ({})", names.join(", ")),
+            count => format!("{step} ({} and {} more)", names[..3].join(", "), count - 3),
+        }
+    }
+}

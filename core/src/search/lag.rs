@@ -1,0 +1,166 @@
+//! Which results a proposal waits for. The rule depends on trial numbers alone, so a study gives the
+//! same trials on any number of slots.
+
+use super::FIRST;
+use crate::spec::{Inputs, LAG, LAGS, PolicyKind, SamplerKind, Search};
+use minicbor::{Decode, Encode};
+
+/// The least default lag: four trials run at once.
+const LAG_MIN: u32 = 3;
+
+/// A default lag starts at the trial budget over this.
+const BUDGET_SHARE: u32 = 16;
+
+/// A growing lag is at least the trial's number over this.
+const TRIAL_SHARE: u32 = 8;
+
+/// How an adaptive sampler is fed. Studies without it keep the fixed lag and the Gaussian process of
+/// the releases before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Adaptation {
+    /// The size of the initial design: space-filling trials, which wait for nothing.
+    #[n(0)]
+    pub design: u32,
+    /// How the lag is determined.
+    #[n(1)]
+    pub rule: LagRule,
+}
+
+/// How a study's lag is determined.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub enum LagRule {
+    /// It is constant.
+    #[n(0)]
+    Fixed,
+    /// It grows with the trial's number, and proposals wait for the whole initial design.
+    #[n(1)]
+    Growing,
+    /// It is constant, and was fitted to the slots when the study started.
+    #[n(2)]
+    Slots,
+}
+
+/// The lag that keeps so many slots busy, also when trials take unequally long.
+pub fn lag_for_slots(slots: u32) -> u32 {
+    (slots.saturating_sub(1).saturating_mul(3) / 2).min(*LAGS.end())
+}
+
+impl Search {
+    /// The initial lag of a study of so many trials that states none.
+    pub fn default_lag(&self, trials: u32) -> u32 {
+        let has_rungs =
+            matches!(self.policy, PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. });
+        // Such a study starts many short trials.
+        (trials / BUDGET_SHARE).clamp(if has_rungs { LAG } else { LAG_MIN }, *LAGS.end())
+    }
+
+    /// Makes a new study follow `rule`, if its sampler is adaptive.
+    pub fn adapt(&mut self, rule: LagRule) {
+        let design = match (rule, self.inputs) {
+            (LagRule::Growing, Inputs::Named { lag }) => {
+                let of_space = match self.sampler {
+                    SamplerKind::Gp => self.space.len().next_multiple_of(4).clamp(8, 16),
+                    _ => FIRST,
+                };
+                (of_space as u32).max(lag + 1)
+            }
+            _ => FIRST as u32,
+        };
+        self.adaptation = self.sampler.learns().then_some(Adaptation { design, rule });
+    }
+
+    /// Settles the lag of a new study that leaves it to the slots.
+    pub fn fit_lag(&mut self, slots: u32) {
+        if let (Inputs::Named { lag }, LagRule::Slots) = (self.inputs, self.lag_rule()) {
+            self.inputs = Inputs::Named { lag: lag.max(lag_for_slots(slots)) };
+        }
+    }
+
+    /// How its lag is determined.
+    pub fn lag_rule(&self) -> LagRule {
+        self.adaptation.map_or(LagRule::Fixed, |it| it.rule)
+    }
+
+    /// The size of the initial design.
+    pub fn design(&self) -> usize {
+        self.adaptation.map_or(FIRST, |it| it.design as usize)
+    }
+
+    /// How many of the latest trials the proposal of `trial` does not wait for; `None` if it waits for
+    /// none.
+    pub fn lag_at(&self, trial: u32) -> Option<u32> {
+        match (self.inputs, self.lag_rule()) {
+            _ if !self.sampler.learns() => None,
+            (Inputs::Arrived, _) => None,
+            (Inputs::Named { lag }, LagRule::Growing) => Some(lag.max(trial / TRIAL_SHARE)),
+            (Inputs::Named { lag }, _) => Some(lag),
+        }
+    }
+
+    /// How many trials, from the first on, the proposal of `trial` rests on.
+    pub fn rests_on(&self, trial: u32) -> u32 {
+        let designed = self.design().saturating_sub(self.known.len()) as u32;
+        let lagged = trial.saturating_sub(self.lag_at(trial).unwrap_or(0));
+        match self.lag_rule() {
+            _ if trial < designed => 0,
+            LagRule::Growing => lagged.max(designed),
+            _ => lagged,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::space::{Domain, Space};
+
+    fn search(parameters: usize, trials: u32, rule: LagRule) -> Search {
+        let domain = Domain::Choice(vec!["a".into(), "b".into()]);
+        let space: Space = (0..parameters).map(|at| (format!("x{at}"), domain.clone())).collect();
+        let mut search = Search { sampler: SamplerKind::Gp, ..Search::new(space) };
+        let lag = if rule == LagRule::Growing { search.default_lag(trials) } else { LAG };
+        search.inputs = Inputs::Named { lag };
+        search.adapt(rule);
+        search
+    }
+
+    /// The makespan of trials that take one unit of time each.
+    fn rounds(search: &Search, trials: u32, slots: u32) -> u32 {
+        let (mut done, mut rounds) = (0, 0);
+        while done < trials {
+            let may_start = |it: &u32| search.rests_on(*it) <= done;
+            done += (done..trials.min(done + slots)).take_while(may_start).count() as u32;
+            rounds += 1;
+        }
+        rounds
+    }
+
+    #[test]
+    fn the_first_proposal_sees_the_whole_design_and_none_sees_less_than_the_one_before() {
+        for (parameters, trials, design) in [(2, 20, 8), (9, 50, 12), (20, 100, 16), (5, 200, 13)] {
+            let search = search(parameters, trials, LagRule::Growing);
+            assert_eq!((search.design(), search.rests_on(design)), (design as usize, design));
+            assert!((0..2 * trials).map(|trial| search.rests_on(trial)).is_sorted());
+        }
+    }
+
+    /// docs/benchmarks.md has this table.
+    #[test]
+    fn makespans_on_1_4_8_and_64_slots() {
+        let makespans = |trials, rule| {
+            [1, 4, 8, 64].map(|slots| {
+                let mut search = search(5, trials, rule);
+                if rule == LagRule::Slots {
+                    search.inputs = Inputs::Named { lag: 0 };
+                    search.fit_lag(slots);
+                }
+                rounds(&search, trials, slots)
+            })
+        };
+        let rules = [LagRule::Growing, LagRule::Fixed, LagRule::Slots];
+        let found = [20, 50, 200].map(|trials| rules.map(|rule| makespans(trials, rule)));
+        assert_eq!(found[0], [[20, 5, 4, 4], [20, 5, 3, 3], [20, 5, 3, 1]]);
+        assert_eq!(found[1], [[50, 13, 10, 10], [50, 13, 7, 6], [50, 13, 7, 1]]);
+        assert_eq!(found[2], [[200, 51, 26, 13], [200, 50, 25, 23], [200, 50, 25, 4]]);
+    }
+}

@@ -1,0 +1,116 @@
+//! Machines and networks that are not alike, and what must hold in spite of them: trials are not
+//! blamed for a broken node, numerics classes are not mixed unasked, and little work is wasted.
+
+use super::machine::{CLASS, Job};
+use super::study::StudyPlan;
+use super::world::World;
+use crate::cluster::StudyId;
+use crate::ids::{Digest, Moment};
+use crate::random::Random;
+use crate::record::{Commit, End};
+use crate::trial::Trial;
+use crate::unit::Failure;
+use std::collections::BTreeSet;
+
+const OTHER_CLASS: Digest = Digest([8; 32]);
+
+/// What a broken machine says.
+pub(super) const BROKEN: &str = "no module named tqdm";
+
+/// Without faults, attempts that do not count take at most this share of those that do, and two of
+/// the longest trials more.
+const WASTE_MAX: f64 = 0.5;
+
+/// How a cluster differs from identical machines on a fast network. Slow machines are in
+/// [`super::MachineSpec`].
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Unequal {
+    /// The machine on which programs fail, and when it is repaired.
+    pub broken: Option<(usize, Moment)>,
+    /// The machines of a second numerics class.
+    pub other_class: BTreeSet<usize>,
+    /// Whether built-in models may use both classes.
+    pub mixed_numerics: bool,
+    /// Added to every round trip and commit, in milliseconds.
+    pub round_trip_millis: u64,
+    /// Transfers take this many times longer again, for want of bandwidth.
+    pub congestion: u64,
+    /// A machine that freezes, when, and for how many milliseconds.
+    pub freeze: Option<(usize, Moment, u64)>,
+}
+
+impl Unequal {
+    pub(super) fn draw(machines: usize, random: &mut Random) -> Self {
+        let any = |random: &mut Random| random.from(0..=machines as u64 - 1) as usize;
+        let broken = random.chance(0.3).then(|| (any(random), Moment(random.from(0..=900_000))));
+        let has_classes = random.chance(0.15);
+        let is_far = random.chance(0.15);
+        Self {
+            broken,
+            other_class: (0..machines).filter(|_| has_classes && random.chance(0.4)).collect(),
+            mixed_numerics: has_classes && random.chance(0.5),
+            round_trip_millis: if is_far { random.pick(&[60, 110, 200]) } else { 0 },
+            congestion: if is_far { random.from(0..=3) } else { 0 },
+            freeze: None,
+        }
+    }
+
+    pub(super) fn class_of(&self, machine: usize) -> Digest {
+        if self.other_class.contains(&machine) { OTHER_CLASS } else { CLASS }
+    }
+}
+
+impl World {
+    pub(super) fn is_broken_for(&self, machine: usize, plan: &StudyPlan) -> bool {
+        let broken = self.scenario.unequal.broken;
+        plan.program.is_some()
+            && broken.is_some_and(|(at, until)| at == machine && self.now < until)
+    }
+
+    /// Counts the time of an attempt that is over, at ordinary speed.
+    pub(super) fn count_work(&mut self, machine: usize, job: &Job) {
+        let millis = self.now.millis_since(job.began) as f64 / self.machines[machine].slowness;
+        self.outcome.computed_millis += millis as u64;
+    }
+
+    /// The journal must name the class that computed a unit, and only some studies may mix them.
+    pub(super) fn audit_commit(&mut self, id: StudyId, commit: &Commit) {
+        let machine = self.machines.iter().find(|machine| machine.id == commit.slot.node);
+        let (Some(machine), Some(listed)) = (machine, self.catalog.study(id)) else { return };
+        self.outcome.useful_millis += (commit.output.millis as f64 / machine.slowness) as u64;
+        let (class, study) = (self.scenario.unequal.class_of(machine.index), &listed.study);
+        let is_named = commit.numerics.or(study.numerics.last().copied()) == Some(class);
+        if !is_named || (commit.numerics.is_some() && !study.creation.spec.runs_in_any_class()) {
+            self.accuse(|| format!("{} of {id} was computed in the wrong class", commit.unit));
+        }
+    }
+
+    /// Whether nothing goes wrong but for unequal machines.
+    fn is_calm(&self) -> bool {
+        let scenario = &self.scenario;
+        let is_sound = |it: &StudyPlan| it.panics == 0.0 && it.hangs == 0.0 && !it.bad_trials;
+        (scenario.faults, scenario.kills) == (0, None)
+            && scenario.losses == 0.0
+            && scenario.studies.iter().all(is_sound)
+    }
+
+    /// A trial may fail of a broken machine only if faults can have taken all others away.
+    pub(super) fn excuses(&self, trial: &Trial) -> bool {
+        let is_its = matches!(&trial.end, Some(End::Failed(Failure::Refused(it))) if it == BROKEN);
+        let broken = self.scenario.unequal.broken.map(|(machine, _)| machine);
+        let mut machines = self.scenario.machines.iter().enumerate();
+        let has_other = machines.any(|(at, it)| Some(at) != broken && it.joins_at == 0);
+        is_its && !(self.is_calm() && has_other)
+    }
+
+    pub(super) fn judge_waste(&self) -> Result<(), String> {
+        let (computed, useful) = (self.outcome.computed_millis, self.outcome.useful_millis);
+        let trial = |it: &StudyPlan| it.unit_millis * it.spread * u64::from(it.epochs);
+        let longest = self.scenario.studies.iter().map(trial).max().unwrap_or(0);
+        let wasted = computed.saturating_sub(useful);
+        if self.is_calm() && wasted > (WASTE_MAX * useful as f64) as u64 + 2 * longest {
+            return Err(format!("{wasted} ms of work are wasted beside {useful} ms that count"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,129 @@
+//! Which nodes fail this study where others succeed. Derived from the journal, so that every leader
+//! and every reader comes to the same verdict.
+
+use crate::ids::{Epoch, NodeId, TrialId};
+use crate::unit::{Failure, Step, Unit};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A node that has worked before is quarantined after this many confirmed errors: one may be flaky.
+const CONFIRMED_MIN: usize = 2;
+
+/// A node that has never worked while others do is quarantined after errors of this many trials,
+/// without waiting for their confirmation.
+const UNCONFIRMED_MIN: usize = 3;
+
+/// The most errors that are remembered of one node.
+const ERRORS_MAX: usize = 32;
+
+#[derive(Debug, Clone, PartialEq)]
+struct NodeError {
+    unit: Unit,
+    message: String,
+    /// The same unit has since succeeded on another node.
+    confirmed: bool,
+}
+
+/// The record of each node in one study.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Health {
+    /// The latest epoch that each node has trained, and validated. Code may fail only late.
+    trained: BTreeMap<NodeId, Epoch>,
+    validated: BTreeMap<NodeId, Epoch>,
+    /// The epochs in which nodes have had errors.
+    erred: BTreeSet<(NodeId, Epoch)>,
+    /// Errors that neither a later success of the node nor the end of the trial has explained.
+    errors: BTreeMap<NodeId, Vec<NodeError>>,
+}
+
+impl Health {
+    /// The quarantined nodes, each with its latest error.
+    pub fn quarantined(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        let quarantined = self.errors.iter().filter(|(node, _)| self.is_quarantined(**node));
+        quarantined.filter_map(|(node, errors)| Some((*node, errors.last()?.message.as_str())))
+    }
+
+    pub(crate) fn is_quarantined(&self, node: NodeId) -> bool {
+        let errors = self.errors.get(&node).into_iter().flatten();
+        let is_alone =
+            |error: &&NodeError| !self.has_done(node, error.unit) && self.any_has_done(error.unit);
+        let trials: BTreeSet<TrialId> = errors.filter(is_alone).map(|it| it.unit.trial).collect();
+        self.is_broken(node) || trials.len() >= UNCONFIRMED_MIN
+    }
+
+    /// Whether other nodes have shown that its errors are its own.
+    pub(crate) fn is_broken(&self, node: NodeId) -> bool {
+        let errors = self.errors.get(&node).into_iter().flatten();
+        let mut confirmed = errors.filter(|error| error.confirmed);
+        confirmed.clone().count() >= CONFIRMED_MIN
+            || confirmed.any(|error| !self.has_done(node, error.unit))
+    }
+
+    /// Whether the node has an error that is not explained yet.
+    pub(crate) fn is_in_doubt(&self, node: NodeId) -> bool {
+        self.errors.contains_key(&node)
+    }
+
+    /// Whether the node has finished a step of this kind, in this epoch or a later one.
+    pub(crate) fn has_done(&self, node: NodeId, unit: Unit) -> bool {
+        self.workers(unit.step).get(&node).is_some_and(|epoch| *epoch >= unit.epoch)
+    }
+
+    fn any_has_done(&self, unit: Unit) -> bool {
+        self.workers(unit.step).values().any(|epoch| *epoch >= unit.epoch)
+    }
+
+    /// Whether all these nodes have had errors in the unit's epoch, and no node has got past it.
+    pub(crate) fn fails_everywhere(
+        &self,
+        mut nodes: impl Iterator<Item = NodeId>,
+        unit: Unit,
+    ) -> bool {
+        !self.any_has_done(unit) && nodes.all(|node| self.erred.contains(&(node, unit.epoch)))
+    }
+
+    /// Whether any trial has finished an epoch.
+    pub(crate) fn has_result(&self) -> bool {
+        !self.validated.is_empty()
+    }
+
+    fn workers(&self, step: Step) -> &BTreeMap<NodeId, Epoch> {
+        if step == Step::Validate { &self.validated } else { &self.trained }
+    }
+
+    pub(super) fn failed(&mut self, node: NodeId, unit: Unit, failure: &Failure) {
+        self.erred.insert((node, unit.epoch));
+        let errors = self.errors.entry(node).or_default();
+        errors.retain(|error| error.unit != unit);
+        if errors.len() >= ERRORS_MAX {
+            errors.remove(0);
+        }
+        errors.push(NodeError { unit, message: failure.to_string(), confirmed: false });
+    }
+
+    /// `node` has finished `unit`. A program that keeps its slot may fail only late, so only an epoch
+    /// at least as late as an error clears it.
+    pub(super) fn succeeded(&mut self, node: NodeId, unit: Unit, keeps_slots: bool) {
+        let validates = unit.step == Step::Validate;
+        let workers = if validates { &mut self.validated } else { &mut self.trained };
+        let latest = workers.entry(node).or_insert(unit.epoch);
+        *latest = unit.epoch.max(*latest);
+        let reached = if keeps_slots { unit.epoch } else { Epoch(u32::MAX) };
+        self.retain(|at, error| {
+            error.confirmed |= at != node && error.unit == unit;
+            let is_alike = (error.unit.step == Step::Validate) == validates;
+            !(at == node && is_alike && error.unit.epoch <= reached)
+        });
+    }
+
+    /// A trial has ended, so its open errors will never be confirmed.
+    pub(super) fn trial_ended(&mut self, trial: TrialId) {
+        self.retain(|_, error| error.confirmed || error.unit.trial != trial);
+    }
+
+    fn retain(&mut self, mut keeps: impl FnMut(NodeId, &mut NodeError) -> bool) {
+        self.errors.retain(|node, errors| {
+            errors.retain_mut(|error| keeps(*node, error));
+            !errors.is_empty()
+        });
+    }
+}
