@@ -29,8 +29,8 @@ impl ColumnRef {
                 let expected = match alike {
                     Some(alike) => format!("{alike:?}"),
                     None if has(0) && has(1) => format!(
-                        "one number a row in that array; numpy: {name}.argmax(1) makes classes of \
-                         columns with a single 1, and {name}_0 names one column"
+                        "one number per row in that array; numpy: {name}.argmax(1) converts \
+                         one-hot columns to classes, and {name}_0 names one column"
                     ),
                     None => format!("one of {}", listed(names)),
                 };

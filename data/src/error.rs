@@ -25,10 +25,12 @@ pub enum DataError {
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Keys(Vec<DataError>),
     /// Not one column helps to predict the target.
-    #[error("there is no column to learn from ({0})")]
+    #[error("there is no usable feature column ({0})")]
     NothingToLearnFrom(String),
     /// Somebody writes to a file while it is read.
-    #[error("{path}: the data changed while it was read, expected files that stay as they are")]
+    #[error(
+        "{path}: the data changed while it was read, expected files that are not being modified"
+    )]
     Changed {
         /// The path as given.
         path: String,
@@ -42,7 +44,7 @@ pub enum DataError {
         source: io::Error,
     },
     /// Rows without some of the columns that a model learnt from.
-    #[error("{path}: no column {names}, expected every column that the model learns from{hint}")]
+    #[error("{path}: no column {names}, expected every feature column of the model{hint}")]
     MissingColumns {
         /// The path as given.
         path: String,
@@ -102,7 +104,7 @@ pub enum DataError {
         source: io::Error,
     },
     /// A packed file that cannot be unpacked.
-    #[error("{path}: corrupt {packing} ({source}), expected a whole file")]
+    #[error("{path}: corrupt {packing} ({source}), expected an intact file")]
     Packed {
         /// The path as given.
         path: String,
@@ -112,7 +114,7 @@ pub enum DataError {
         source: io::Error,
     },
     /// A file that breaks off or contradicts itself.
-    #[error("{path}: corrupt {format} ({reason}), expected a whole file")]
+    #[error("{path}: corrupt {format} ({reason}), expected an intact file")]
     Damaged {
         /// The path as given.
         path: String,
@@ -130,7 +132,7 @@ pub enum DataError {
         rows: Examples,
     },
     /// A file in the web that cannot be had.
-    #[error("{address}: cannot be downloaded ({reason}), expected the address of a data file")]
+    #[error("{address}: cannot be downloaded ({reason}), expected the URL of a data file")]
     Download {
         /// The address, without passwords and keys.
         address: String,
@@ -138,7 +140,7 @@ pub enum DataError {
         reason: String,
     },
     /// Images that cannot be decoded.
-    #[error("{path}: cannot decode {images}, expected whole PNG or JPEG files")]
+    #[error("{path}: cannot decode {images}, expected intact PNG or JPEG files")]
     NoImages {
         /// The folder or the table, as given.
         path: String,
@@ -248,9 +250,8 @@ pub enum DataError {
     },
     /// Columns that nothing tells apart, as a row has them that is no header.
     #[error(
-        "{path}: columns {first} and {second} are both named {name:?}, \
-         expected a name of its own for each column; if the first line is a row like the others: \
-         header = false"
+        "{path}: columns {first} and {second} are both named {name:?}, expected unique column \
+         names; if the first line is a data row, set header = false"
     )]
     TwoColumns {
         /// The path as given.

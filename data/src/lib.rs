@@ -17,8 +17,10 @@ pub mod mistake;
 pub mod partition;
 pub mod plan;
 pub mod problem;
+pub mod raw;
 mod readers;
 pub mod rows;
+pub mod shards;
 mod source;
 pub mod spec;
 #[cfg(test)]
@@ -42,7 +44,6 @@ pub use plan::{ColumnSummary, DataPlan};
 pub use problem::{Category, Image, Inputs, Problem, Task};
 pub use readers::delimited::dialect::delimiter_named;
 pub use readers::delimited::formula;
-pub use readers::images::image_column::UPLOADS;
 pub use readers::images::picture::Tone;
 pub use rows::ImageSize;
 pub use source::Source;

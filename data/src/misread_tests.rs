@@ -356,7 +356,7 @@ fn preambles_and_footers_of_any_width_are_skipped() {
     ] {
         let found = plan(&text, |_| ());
         assert_eq!((&found.problem, found.rows()), (&clean.problem, clean.rows()));
-        says(&found.remarks, "left out: ");
+        says(&found.remarks, "excluded: ");
     }
     assert_eq!(plan(&sales().replacen("y\n", "y,\n", 1), |_| ()).problem, clean.problem);
     assert!(refusal(&(sales() + "north,1"), |_| ()).contains("line 122 has 2"));

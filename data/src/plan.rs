@@ -156,7 +156,11 @@ fn decided_before(
 }
 
 /// Makes one of two classes the last.
-fn put_last(positive: &str, labels: &mut [String], classes: &mut [u32]) -> Result<(), DataError> {
+pub(crate) fn put_last(
+    positive: &str,
+    labels: &mut [String],
+    classes: &mut [u32],
+) -> Result<(), DataError> {
     match labels {
         [_, last] if last == positive => Ok(()),
         [first, _] if first == positive => {
@@ -179,14 +183,14 @@ fn put_last(positive: &str, labels: &mut [String], classes: &mut [u32]) -> Resul
 
 impl DataSpec {
     /// Some rows must be left to learn from.
-    fn check_shares(&self) -> Result<(), DataError> {
+    pub(crate) fn check_shares(&self) -> Result<(), DataError> {
         match (&self.validation, &self.test) {
             (HeldBack::Share(validation), HeldBack::Share(test))
                 if validation + test >= 1.0 && self.split.is_none() =>
             {
                 let problem = format!(
-                    "{test} for the test and {validation} for validation leave no rows to train \
-                     on, expected less than 1 in all"
+                    "{test} for test and {validation} for validation leave no training rows, \
+                     expected a sum below 1"
                 );
                 Err(DataError::Key { key: "test", problem })
             }

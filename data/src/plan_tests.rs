@@ -67,7 +67,7 @@ fn a_table_as_it_is_becomes_numbers_and_categories() {
     assert_eq!(becomes(&plan, "y"), "the target: 2 classes");
     assert_eq!(plan.why, "its values are booleans");
     let parts = cut(&plan);
-    assert_eq!(parts.len(), 9);
+    assert_eq!(parts.len(), 2);
     assert_eq!(parts.iter().map(Partition::rows).sum::<usize>(), 200);
     assert!(parts.iter().all(|part| part.width == plan.problem.inputs.width()));
     assert!(parts.iter().flat_map(|part| &part.categories).all(|class| (1..=3).contains(class)));
@@ -233,7 +233,7 @@ fn rows_without_a_target_are_left_out_and_told() {
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
     assert_eq!(plan.rows().iter().sum::<usize>(), 60);
-    assert_eq!(plan.remarks, ["30 rows have no target (column y) and are left out"]);
+    assert_eq!(plan.remarks, ["30 rows have no target (column y) and are dropped"]);
     let rows: usize = cut(&plan).iter().map(Partition::rows).sum();
     assert_eq!(rows, 60);
 }

@@ -136,7 +136,7 @@ fn advice_about_the_target_can_be_followed() {
 fn a_class_may_be_called_as_a_missing_cell() {
     let text = table("a,y", 90, |row| format!("{},{}", row % 7, ["None", "mild", "bad"][row % 3]));
     let (plan, _folder) = plan_of(&text, |_| ());
-    let remark = "30 rows have no target (column y) and are left out; data.present = [\"None\"] \
+    let remark = "30 rows have no target (column y) and are dropped; data.present = [\"None\"] \
                   makes \"None\" a label";
     assert_eq!(plan.unwrap().remarks, [remark]);
     let (plan, _folder) = plan_of(&text, |spec| spec.present = vec!["None".to_owned()]);
@@ -168,7 +168,10 @@ fn shares_that_leave_nothing_to_train_on_are_refused() {
     let told = told(&text, |spec| {
         (spec.validation, spec.test) = (HeldBack::Share(0.6), HeldBack::Share(0.5));
     });
-    assert!(told.starts_with("0.5 for the test and 0.6 for validation leave no rows"), "{told}");
+    assert!(
+        told.starts_with("0.5 for test and 0.6 for validation leave no training rows"),
+        "{told}"
+    );
 }
 
 #[test]
@@ -177,7 +180,7 @@ fn keys_that_no_row_has_are_refused() {
     let (plan, folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
     let told = read(&plan, folder.path(), "new.jsonl", "{\"years\":3}\n").unwrap_err().to_string();
-    assert!(told.ends_with("learns from; null stands for a missing value"), "{told}");
+    assert!(told.ends_with("of the model; null denotes a missing value"), "{told}");
     assert!(read(&plan, folder.path(), "new.jsonl", "{\"age\":3}\n{}\n").is_ok());
 }
 

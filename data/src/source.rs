@@ -9,8 +9,6 @@ pub(crate) mod input;
 pub(crate) mod joined;
 pub(crate) mod locate;
 pub(crate) mod path_columns;
-#[cfg(feature = "s3")]
-pub(crate) mod s3;
 pub(crate) mod standard_input;
 pub(crate) mod unzip;
 pub(crate) mod web_file;
@@ -64,6 +62,12 @@ pub struct Source {
     /// Also takes the files of a folder that version 1 took, which rebuilds a stored study's partitions.
     #[serde(skip)]
     pub legacy_files: bool,
+    /// The cells will be read as they are, so nothing is inferred about the columns.
+    #[serde(skip)]
+    pub raw: bool,
+    /// For untrusted rows: the images that they name are read only from this folder.
+    #[serde(skip)]
+    pub confined_to: Option<PathBuf>,
 }
 
 /// What a file probably holds. It helps to find the header, the sheet and the encoding.
@@ -221,7 +225,7 @@ impl Source {
         let (first, format) = (&files[0], formats[0]);
         for (other, found) in files.iter().zip(formats) {
             if found != format {
-                let difference = format!("is written as {found} and not as {format}, unlike");
+                let difference = format!("is {found} rather than {format}, unlike");
                 let (path, other) = (other.name.to_string(), first.name.to_string());
                 return Err(DataError::Different { path, difference, other });
             }
@@ -241,6 +245,7 @@ impl Source {
                 (files, Reading::Xlsx(dialects))
             }
             Format::Parquet => (files, Reading::Parquet),
+            Format::JsonLines if self.raw => (files, Reading::JsonLines(Arc::default())),
             Format::JsonLines => {
                 let keys = json_rows::keys(&files)?;
                 (files, Reading::JsonLines(Arc::new(keys)))

@@ -156,7 +156,7 @@ impl Source {
         }
         let skipped = files.left_out().iter().chain(&*files.others).cloned().chain(files.skipped());
         let mut warnings: Vec<String> =
-            skipped.map(|what| format!("left out: {what}")).chain(files.warnings()).collect();
+            skipped.map(|what| format!("excluded: {what}")).chain(files.warnings()).collect();
         warnings.extend(layout.warnings.iter().cloned().chain(notes.suspects.warnings(NO_QUOTING)));
         warnings.extend(
             empty_rows.any().map(|rows| format!("empty rows get a prediction too: {rows}")),

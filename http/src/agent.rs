@@ -10,6 +10,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, AsSendBody, Body, SendBody};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 static AGENT: LazyLock<Agent> = LazyLock::new(|| {
@@ -47,6 +48,18 @@ pub(crate) fn run(
     let proxy = proxy::for_url(request.uri(), |name| std::env::var(name).ok())?;
     let config = AGENT.configure_request(request).proxy(proxy);
     AGENT.run(if follows_redirects { config } else { config.max_redirects(0) }.build())
+}
+
+/// A request to a service that issues credentials. Those without TLS are the metadata services of an
+/// instance or container: no proxy may see them, and elsewhere they do not answer.
+pub(crate) fn run_for_credentials(
+    request: http::Request<&[u8]>,
+) -> Result<Response<Body>, ureq::Error> {
+    let is_local = request.uri().scheme_str() == Some("http");
+    let proxy = proxy::for_url(request.uri(), |name| std::env::var(name).ok())?;
+    let config = AGENT.configure_request(request).proxy(proxy.filter(|_| !is_local));
+    let timeout = if is_local { METADATA_TIMEOUT } else { CONNECT_TIMEOUT };
+    AGENT.run(config.timeout_connect(Some(timeout)).max_redirects(0).build())
 }
 
 pub(crate) fn head(method: &str, url: &str, headers: &[(&str, String)]) -> http::request::Builder {

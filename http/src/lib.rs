@@ -5,6 +5,7 @@ mod agent;
 mod proxy;
 mod request;
 mod retry;
+pub mod s3;
 pub mod testing;
 mod url;
 

@@ -213,7 +213,7 @@ pub(crate) fn group_of((cell, text): (Cell, &str), parser: &Parser) -> u64 {
     u64::from_le_bytes(hash.as_bytes()[..8].try_into().expect("a hash has 32 bytes"))
 }
 
-fn side_named(text: &str) -> Option<Side> {
+pub(crate) fn side_named(text: &str) -> Option<Side> {
     match text.to_ascii_lowercase().as_str() {
         "train" | "training" => Some(Side::Training),
         "validation" | "valid" | "val" | "dev" => Some(Side::Validation),

@@ -33,7 +33,7 @@ pub(crate) fn unlearnt(labels: &[String], classes: &[u32], split: &Split) -> Opt
     let others: Vec<String> = others.map(|(label, _)| format!("{label:?}")).collect();
     (!others.is_empty()).then(|| {
         let some = others[..others.len().min(5)].join(", ");
-        format!("no training row has the label {some}: a model can only be wrong about these rows")
+        format!("no training row has the label {some}: these rows will always be misclassified")
     })
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn alike(labels: &[String]) -> Option<String> {
     lower.sort_unstable();
     let two = lower.windows(2).find(|two| two[0].0 == two[1].0)?;
     Some(format!(
-        "{:?} and {:?} are two classes, as they are written differently",
+        "{:?} and {:?} are two classes, as they are spelled differently",
         two[0].1, two[1].1
     ))
 }
@@ -54,9 +54,7 @@ pub(crate) fn alike(labels: &[String]) -> Option<String> {
 /// Files to compare models by that are the data itself.
 pub(crate) fn copies(look: &Look) -> impl Iterator<Item = String> {
     let copy = |path: &str| {
-        format!(
-            "{path} holds the same rows as the data: no model is tried on rows that are new to it"
-        )
+        format!("{path} holds the same rows as the data: models are not evaluated on held-out rows")
     };
     look.rows.copies().into_iter().map(copy)
 }
@@ -65,7 +63,7 @@ pub(crate) fn copies(look: &Look) -> impl Iterator<Item = String> {
 pub(crate) fn of_reading(look: &Look) -> Vec<String> {
     let skipped =
         look.rows.files().flat_map(|it| it.left_out().iter().cloned().chain(it.skipped()));
-    let mut remarks: Vec<String> = skipped.map(|what| format!("left out: {what}")).collect();
+    let mut remarks: Vec<String> = skipped.map(|what| format!("excluded: {what}")).collect();
     remarks.extend(look.rows.files().flat_map(|it| it.warnings()));
     remarks.extend(look.notes.suspects.warnings("set data.quoting = false"));
     if look.columns[look.roles.target].ends_with_total() {
@@ -81,5 +79,5 @@ pub(crate) fn of_reading(look: &Look) -> Vec<String> {
 pub(crate) fn blank_images(transform: &Transform) -> Option<String> {
     let image =
         transform.inputs().image.filter(|it| it.deviation == 1.0 && it.mean.fract() == 0.0)?;
-    Some(format!("the images have next to no contrast: their pixels are about {}", image.mean))
+    Some(format!("the images have almost no contrast: their pixel values are about {}", image.mean))
 }

@@ -125,7 +125,7 @@ pub(crate) fn doubts(
             let value = parser.value((parser.parse(&example.cell).0, "")).unwrap_or(f64::NAN);
             let other = crate::cell::number::other_mark(decimal);
             let why = match (is_guess, is_borrowed) {
-                (true, _) => "nothing shows the decimal mark",
+                (true, _) => "the decimal mark cannot be inferred",
                 (_, true) => "another column has decimal commas",
                 _ => "other cells use another decimal mark",
             };

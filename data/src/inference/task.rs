@@ -39,7 +39,7 @@ pub(crate) fn task(
     let kept = kept.map(|word| format!("data.present = [{word:?}] makes {word:?} a label"));
     if target.missing > 0 && target.missing <= target.filled() {
         let kept = kept.as_ref().map_or_else(String::new, |kept| format!("; {kept}"));
-        remarks.push(format!("{rows} no target (column {name}) and are left out{kept}"));
+        remarks.push(format!("{rows} no target (column {name}) and are dropped{kept}"));
     }
     if target.missing > target.filled() {
         let problem = format!("{rows} no target (column {name}), more than all others");
@@ -49,7 +49,7 @@ pub(crate) fn task(
         return None;
     }
     if target.filled() > 0 && target.is_constant() && look.notes.labels.len() == Some(1) {
-        let problem = format!("column {name}, the target, is the same in every row");
+        let problem = format!("column {name}, the target, is constant");
         let kept = kept.map_or_else(String::new, |kept| format!("; {kept}"));
         mistakes.push(Mistake::new(problem, &[], format!("expected two different values{kept}")));
         return None;
@@ -128,7 +128,8 @@ fn too_many_labels(target: &Seen, labels: Option<usize>) -> Mistake {
         }
         None => ("more than 65,536".to_owned(), "that is the limit".to_owned()),
     };
-    let problem = format!("column {}, the target, holds {count} different texts", target.head.name);
+    let problem =
+        format!("column {}, the target, holds {count} distinct strings", target.head.name);
     Mistake::new(
         problem,
         &target.first_texts.cells,

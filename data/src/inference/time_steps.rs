@@ -48,8 +48,8 @@ impl TimeSteps {
     ) -> Vec<String> {
         let repeated = (self.repeated > 0).then(|| {
             format!(
-                "in {} of {} rows column {name} is as in the row before; if the file holds several series, \
-                 data.group names the column that tells them apart",
+                "in {} of {} rows column {name} repeats the previous row's value; if the file \
+                 holds several series, set data.group to the column that identifies them",
                 grouped(self.repeated as u64),
                 grouped(self.rows as u64)
             )

@@ -77,7 +77,7 @@ pub(crate) fn read(
     }
 }
 
-const TARGET_EXPECTED: &str = "one class (I32) or value (F32) a row";
+const TARGET_EXPECTED: &str = "one class (I32) or value (F32) per row";
 
 /// What the file says of its tensors, and where the first one begins.
 fn head(source: &mut dyn Read, length: u64) -> Result<(Metadata, u64), PartitionError> {
@@ -85,7 +85,7 @@ fn head(source: &mut dyn Read, length: u64) -> Result<(Metadata, u64), Partition
     source.read_exact(&mut bytes).map_err(unreadable)?;
     let bytes = u64::from_le_bytes(bytes);
     if bytes > HEAD_BYTES_MAX.min(length) {
-        return Err(PartitionError::NotAPartition(format!("its head has {bytes} bytes")));
+        return Err(PartitionError::NotAPartition(format!("its header has {bytes} bytes")));
     }
     let mut json = vec![0; bytes as usize];
     source.read_exact(&mut json).map_err(unreadable)?;
@@ -95,7 +95,7 @@ fn head(source: &mut dyn Read, length: u64) -> Result<(Metadata, u64), Partition
     match metadata.data_len() as u64 {
         data if begin.checked_add(data) == Some(length) => Ok((metadata, begin)),
         data => {
-            let found = format!("{length} bytes, expected {data} after a head of {begin}");
+            let found = format!("{length} bytes, expected {data} after a header of {begin}");
             Err(PartitionError::NotAPartition(found))
         }
     }

@@ -12,6 +12,10 @@ use std::collections::HashMap;
 const PARTITIONS: usize = 8;
 const BYTES_EACH: usize = 128 << 20;
 
+/// Small data has fewer, since each partition costs a checkpoint: one for so many rows, or bytes.
+const ROWS_MIN: usize = 2_000;
+const BYTES_MIN: usize = 1 << 20;
+
 /// Instead of a partition: held back.
 pub(crate) const VALIDATION: u32 = u32::MAX;
 pub(crate) const TEST: u32 = u32::MAX - 1;
@@ -64,17 +68,15 @@ impl Split {
         let before = spec.window.max(1) - 1 + spec.horizon;
         if spec.is_series() && (self.validation == 0 || training == 0) {
             let problem = format!(
-                "a target has {before} rows of its series before it, and of {rows} rows too few \
-                 have so many; expected a shorter window"
+                "each target needs {before} preceding rows in its series, and too few of the \
+                 {rows} rows have that many; expected a shorter window"
             );
             return Err(DataError::Key { key: "window", problem });
         }
         let (key, found) = match (self.validation, training) {
-            (0, _) => ("validation", "none for validation"),
-            (_, 0) => ("validation", "none for training"),
-            _ if self.test == 0 && spec.test != HeldBack::Share(0.0) => {
-                ("test", "none for the test")
-            }
+            (0, _) => ("validation", "no validation rows"),
+            (_, 0) => ("validation", "no training rows"),
+            _ if self.test == 0 && spec.test != HeldBack::Share(0.0) => ("test", "no test rows"),
             _ if self.sizes.contains(&0) => {
                 let problem = format!(
                     "{}: expected from 1 to {training}, the number of training rows",
@@ -84,7 +86,7 @@ impl Split {
             }
             _ => return Ok(()),
         };
-        let problem = format!("of {rows} rows there is {found}, expected at least one");
+        let problem = format!("splitting {rows} rows leaves {found}, expected at least one");
         Err(DataError::Key { key, problem })
     }
 }
@@ -227,7 +229,8 @@ impl Sides {
         };
         let training = (0..self.sides.len()).filter(is_training).count();
         let large = (training * row_bytes).div_ceil(BYTES_EACH);
-        let usual = PARTITIONS.max(large).min(training).max(1);
+        let small = (training / ROWS_MIN).max(training * row_bytes / BYTES_MIN);
+        let usual = PARTITIONS.min(small).max(large).min(training).max(1);
         let count = partitions.map_or(usual, |partitions| partitions.max(1) as usize);
         let side = |(side, is_example): (&Option<Side>, &bool)| match side {
             _ if !is_example => NO_EXAMPLE,

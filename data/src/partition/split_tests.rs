@@ -27,6 +27,18 @@ fn rows_of(split: &Split, part: u32) -> Vec<usize> {
     (0..split.parts.len()).filter(|row| split.parts[*row] == part).collect()
 }
 
+#[test]
+fn the_default_number_of_partitions_follows_rows_and_bytes() {
+    // Training rows, bytes of a row, partitions.
+    for (rows, row_bytes, expected) in
+        [(330, 100, 1), (6_000, 100, 3), (60_000, 100, 8), (30, 200_000, 5), (3_000, 1 << 19, 12)]
+    {
+        let notes = Notes { row_bytes, ..notes(&vec!["a"; rows / 3 * 4]) };
+        let split = split(&notes, |spec| spec.partitions = None).unwrap();
+        assert_eq!(split.sizes.len(), expected, "{rows} rows");
+    }
+}
+
 proptest! {
     #[test]
     fn every_row_has_one_place_and_partitions_are_even(

@@ -16,11 +16,10 @@ use crate::readers::json::json_rows::{self, JsonRows};
 use crate::readers::parquet::parquet_images;
 use crate::readers::parquet::parquet_rows::ParquetRows;
 use crate::rows::{ColumnHead, Form, ImageSize, Rows};
-use crate::source::Source;
 use crate::source::data_file::DataFile;
 use crate::source::format::Format;
 use crate::source::joined::{self, Joined};
-use crate::source::path_columns;
+use crate::source::{Source, path_columns};
 use std::fmt;
 use std::fs::File;
 use std::path::Path;
@@ -30,8 +29,9 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 pub struct Files {
     files: Arc<[DataFile]>,
-    reading: Reading,
+    pub(crate) reading: Reading,
     legacy: bool,
+    confined_to: Option<Arc<Path>>,
     /// Columns of paths to images, which are read in their place.
     images: Arc<[(String, Survey)]>,
     /// Columns of a Parquet file that hold images.
@@ -73,12 +73,16 @@ impl Files {
             files: files.into(),
             reading,
             legacy: source.legacy,
+            confined_to: source.confined_to.as_deref().map(Arc::from),
             images: [].into(),
             encoded: [].into(),
             heads: [].into(),
             left_out: [].into(),
             others: [].into(),
         };
+        if source.raw {
+            return Ok(files);
+        }
         if files.format() == Format::Parquet {
             files.encoded = parquet_images::notice(&first, source.size)?.into();
         }
@@ -87,7 +91,13 @@ impl Files {
             Format::Csv | Format::Xlsx | Format::Parquet | Format::JsonLines
         ) {
             let mut rows = files.open_one(0, false)?;
-            files.images = image_column::notice(&mut *rows, folder(&first), source.size)?.into();
+            files.images = image_column::notice(
+                &mut *rows,
+                folder(&first),
+                source.confined_to.as_deref(),
+                source.size,
+            )?
+            .into();
         }
         files.heads = files.open_one(0, false)?.heads().into();
         files.left_out = match &files.reading {
@@ -191,7 +201,13 @@ impl Files {
         };
         match self.images.is_empty() {
             true => Ok(rows),
-            false => Ok(Box::new(ImageColumns::new(rows, &self.images, folder(file), pixels))),
+            false => Ok(Box::new(ImageColumns::new(
+                rows,
+                &self.images,
+                folder(file),
+                self.confined_to.as_deref(),
+                pixels,
+            ))),
         }
     }
 
@@ -319,7 +335,7 @@ impl Files {
         let (size, survey) = (spec.size, Survey { spec, warnings: warnings.collect() });
         if own != size && matches!(self.reading, Reading::Numpy | Reading::Idx) {
             let path = self.name().to_owned();
-            let difference = format!("has images of {own}, not of {size} as");
+            let difference = format!("has images of {own}, not of {size} as in");
             let other = "the training data".to_owned();
             return Err(DataError::Different { path, difference, other });
         }

@@ -121,12 +121,16 @@ const FOREIGN: [(&[u8], &str, &str); 15] = [
     (b"FEA1", "a Feather file", "it saved as Parquet"),
     (b"\x89HDF", "an HDF5 file", "its table saved as Parquet or CSV"),
     (b"SQLite format 3", "an SQLite database", "its table saved as CSV"),
-    (b"\x80\x04\x95", "a Python pickle", "its table saved as Parquet or CSV"),
+    (
+        b"\x80\x04\x95",
+        "a Python pickle",
+        "its table saved as Parquet or CSV, or data.format = \"files\" with a class that reads it",
+    ),
     (b"BZh", "compressed with bzip2", "a plain file, or one compressed with gzip or zstd"),
     (b"\xfd7zXZ", "compressed with xz", "a plain file, or one compressed with gzip or zstd"),
     (b"7z\xbc\xaf", "a 7z archive", "the files in it"),
     (b"%PDF", "a PDF document", "a data file"),
     (b"GIF8", "a GIF image", "PNG or JPEG"),
-    (b"RIFF", "a WebP image or a sound", "PNG or JPEG"),
+    (b"RIFF", "a WebP image or an audio file", "PNG or JPEG"),
     (b"<", "a web page or XML", "a data file"),
 ];

@@ -94,7 +94,7 @@ pub(crate) fn damaged(path: &str, format: Format, source: io::Error) -> DataErro
         return DataError::Read { path, source };
     }
     let reason = match source.kind() {
-        ErrorKind::UnexpectedEof => "it ends too early".to_owned(),
+        ErrorKind::UnexpectedEof => "it is truncated".to_owned(),
         _ => source.to_string(),
     };
     DataError::Damaged { path, format, reason }

@@ -82,7 +82,7 @@ impl Joined {
         }
         if !self.any {
             let path = self.files.all()[0].name.to_string();
-            let found = "has columns and no row";
+            let found = "has columns but no rows";
             return Err(DataError::NoRows { path, found, expected: "at least one row" });
         }
         Ok(None)
@@ -105,17 +105,20 @@ pub(crate) fn order(
         other: first.to_owned(),
     };
     if others.len() == 1 && heads.len() > 1 {
-        return Err(different("has one column, or another delimiter than".to_owned()));
+        return Err(different("has one column, or a different delimiter from".to_owned()));
     }
     let places: HashMap<&str, usize> =
         others.iter().enumerate().map(|(place, head)| (head.name.as_str(), place)).collect();
     let place = |head: &ColumnHead| {
         let place = places.get(head.name.as_str()).copied();
-        let place = place.ok_or_else(|| different(format!("has no column {:?} as", head.name)))?;
+        let place =
+            place.ok_or_else(|| different(format!("has no column {:?}, unlike", head.name)))?;
         let is_date = |form| matches!(form, Form::Date | Form::Day);
         match others[place].form == head.form || is_date(others[place].form) && is_date(head.form) {
             true => Ok(place),
-            false => Err(different(format!("has another type of column {:?} than", head.name))),
+            false => {
+                Err(different(format!("has a different type for column {:?} from", head.name)))
+            }
         }
     };
     let order = heads.iter().map(place).collect::<Result<Vec<usize>, DataError>>()?;

@@ -166,7 +166,7 @@ fn matching(pattern: &str) -> Result<Vec<DataFile>, DataError> {
     let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::default() };
     let found = glob::glob_with(pattern, options).map_err(|error| DataError::NoFiles {
         path: pattern.to_owned(),
-        found: format!("no pattern ({error})"),
+        found: format!("invalid pattern ({error})"),
         expected: "a path, or a pattern such as data/*.csv",
     })?;
     let visible = |path: &PathBuf| !is_hidden(path) && path.is_file();

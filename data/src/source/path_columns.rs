@@ -15,22 +15,28 @@ pub(crate) struct PathColumns {
     values: Vec<String>,
 }
 
+/// The columns that the folders of `path` name, with their values.
+pub(crate) fn of(path: &Path, legacy: bool) -> Vec<(String, String)> {
+    let folders = path.parent().into_iter().flat_map(Path::components);
+    let pairs = folders.filter_map(|folder| folder.as_os_str().to_str()?.split_once('='));
+    let column = |(name, value): (&str, &str)| {
+        let value = if legacy {
+            value.into()
+        } else {
+            percent_encoding::percent_decode_str(value).decode_utf8_lossy()
+        };
+        (name.to_owned(), if value == MISSING { String::new() } else { value.into_owned() })
+    };
+    pairs.filter(|(name, _)| !name.is_empty()).map(column).collect()
+}
+
 /// `rows` of the file at `path`, with the columns that only its folders name.
 pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>, legacy: bool) -> Box<dyn Rows> {
     let (mut heads, mut values) = (rows.heads().to_vec(), Vec::new());
-    let folders = path.parent().into_iter().flat_map(Path::components);
-    for folder in folders.filter_map(|folder| folder.as_os_str().to_str()) {
-        if let Some((name, value)) = folder.split_once('=')
-            && !name.is_empty()
-            && heads.iter().all(|head| head.name != name)
-        {
-            heads.push(ColumnHead { name: name.to_owned(), form: Form::Text });
-            let value = if legacy {
-                value.into()
-            } else {
-                percent_encoding::percent_decode_str(value).decode_utf8_lossy()
-            };
-            values.push(if value == MISSING { String::new() } else { value.into_owned() });
+    for (name, value) in of(path, legacy) {
+        if heads.iter().all(|head| head.name != name) {
+            heads.push(ColumnHead { name, form: Form::Text });
+            values.push(value);
         }
     }
     match values.is_empty() {

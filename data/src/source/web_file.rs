@@ -22,15 +22,15 @@ pub(crate) fn is_address(path: &str) -> bool {
     ["https://", "http://", S3].iter().any(|start| path.starts_with(start))
 }
 
-const S3: &str = "s3://";
+pub(crate) const S3: &str = "s3://";
 
 /// The address at which a server can be asked for a file: for `s3://`, one with a signature.
-fn signed(address: &str) -> io::Result<String> {
+pub(crate) fn signed(address: &str) -> io::Result<String> {
     match address.strip_prefix(S3) {
-        #[cfg(feature = "s3")]
-        Some(path) => crate::source::s3::signed(path),
-        #[cfg(not(feature = "s3"))]
-        Some(_) => Err(io::Error::other("this program was built without the feature s3")),
+        Some(path) => match path.split_once('/').filter(|(_, key)| !key.is_empty()) {
+            Some((bucket, key)) => wallaby_http::s3::object_url(bucket, key),
+            None => Err(io::Error::other("expected s3://bucket/file")),
+        },
         None => Ok(address.to_owned()),
     }
 }
@@ -48,7 +48,7 @@ pub(crate) fn fetch(address: &str) -> Result<DataFile, DataError> {
     let mut asked = ASKED.lock().unwrap_or_else(PoisonError::into_inner);
     let cached = Cached::of(address, &cache_folder()).map_err(failed)?;
     if !(asked.contains_key(address) && cached.whole.is_file()) {
-        let stale = cached.renew(&signed(address).map_err(failed)?).map_err(failed)?;
+        let stale = cached.renew(address).map_err(failed)?;
         asked.insert(address.to_owned(), stale);
     }
     let name = redacted(address);
@@ -62,7 +62,7 @@ pub(crate) fn fetch(address: &str) -> Result<DataFile, DataError> {
 }
 
 /// Where programs keep what they can fetch again.
-fn cache_folder() -> PathBuf {
+pub(crate) fn cache_folder() -> PathBuf {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let home = if cfg!(target_os = "macos") { "Library/Caches" } else { ".cache" };
     let folder = variable("XDG_CACHE_HOME")
@@ -96,7 +96,11 @@ impl Cached {
     /// returns the reason.
     pub(crate) fn renew(&self, address: &str) -> io::Result<Option<String>> {
         let lock = File::create(beside(&self.whole, "lock"))?;
-        lock.lock()?;
+        lock.lock().map_err(|error| {
+            io::Error::other(format!(
+                "the download cache is on a file system without locks: {error}"
+            ))
+        })?;
         let (mut tries, mut furthest) = (0, length(&self.partial));
         loop {
             let response = match self.request(address) {
@@ -120,7 +124,8 @@ impl Cached {
     }
 
     /// Requests the file, its missing end, or whether it has changed.
-    fn request(&self, url: &str) -> io::Result<Response> {
+    fn request(&self, address: &str) -> io::Result<Response> {
+        let url = &signed(address)?;
         let mark = |path: &Path| {
             fs::read_to_string(beside(path, "mark")).ok().filter(|mark| !mark.is_empty())
         };
@@ -153,7 +158,9 @@ impl Cached {
             }
             _ => {
                 fs::remove_file(&self.partial)?;
-                return Err(io::Error::other("the server sends another part than asked for"));
+                return Err(io::Error::other(
+                    "the server returned a different range than requested",
+                ));
             }
         };
         let mark = header(&answer, "etag").or(header(&answer, "last-modified"));

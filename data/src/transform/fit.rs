@@ -321,7 +321,7 @@ impl Words {
         match words.len() {
             0 => Becomes::Unused {
                 why: format!(
-                    "no value occurs {rare} times in the training rows, and free text is not supported"
+                    "no value occurs {rare} times in the training rows, and free text needs a class with data.raw = true"
                 ),
             },
             1 if different == 1 && !gaps => {

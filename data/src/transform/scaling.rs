@@ -228,12 +228,12 @@ impl ScaleFit {
     pub(crate) fn finish(mut self) -> Scale {
         let (mean, deviation) = (self.moments.mean(), self.moments.deviation());
         match self.kind {
+            ScalingKind::None => Scale::None,
             // No row, or one number in all of them.
             _ if self.low >= self.high => {
                 let mean = if self.low.is_finite() { self.low } else { 0.0 };
                 Scale::Deviation { mean, deviation: 1.0 }
             }
-            ScalingKind::None => Scale::None,
             ScalingKind::Deviation => Scale::Deviation { mean, deviation },
             ScalingKind::Logarithm => Scale::Logarithm { mean, deviation },
             ScalingKind::Range => Scale::Range { low: self.low, high: self.high },

@@ -52,7 +52,7 @@ impl Layout {
             && heads.len() > columns.len()
             && ["column_0", "Unnamed: 0", "index"].contains(&&*heads[0].name);
         warnings
-            .extend(has_index.then(|| format!("left out: the index column of {}", files.name())));
+            .extend(has_index.then(|| format!("excluded: the index column of {}", files.name())));
         let (offset, width) = (usize::from(has_index), heads.len() - usize::from(has_index));
         // The past of a series' target is among the columns.
         let with_target = columns.len() + usize::from(transform.horizon == 0);
@@ -62,7 +62,7 @@ impl Layout {
                 || width < columns.len() && columns.iter().any(|it| !it.is_used()))
         {
             let difference =
-                format!("has {width} columns, not {} and the target as", columns.len());
+                format!("has {width} columns, not {} and the target as in", columns.len());
             return Err(DataError::Different {
                 path: files.name().to_owned(),
                 difference,
@@ -108,7 +108,7 @@ impl Layout {
                 {
                     "; it holds lists or objects, expected a single value in every row"
                 }
-                Format::JsonLines => "; null stands for a missing value",
+                Format::JsonLines => "; null denotes a missing value",
                 _ => "",
             };
             let names = listed(&missing.iter().map(|it| &*it.name).collect::<Vec<_>>());
@@ -133,7 +133,8 @@ impl Layout {
         }
         Err(DataError::Foreign {
             path: self.files.name().to_owned(),
-            kind: "a table whose first column counts the rows, and may be an index that training lacked",
+            kind: "a table whose first column numbers the rows, and may be an index that the \
+                 training data lacked",
             expected: "the features alone, without index and target; pandas: to_csv(index=False)",
         })
     }
@@ -197,7 +198,8 @@ fn find_files(
         });
     if are_names || (counts_up || are_positions) && row.len() > 2 && (counts_up || row.len() > 3) {
         warnings.push(format!(
-            "{place} is read as a header, which training lacked; --header false reads it as a row"
+            "{place} is read as a header, which the training data lacked; --header false reads \
+             it as a row"
         ));
         return find(Some(true));
     }

@@ -101,7 +101,7 @@ impl Layout {
         let bytes = width.and_then(|width| width.checked_mul(self.element.size()));
         match bytes {
             Some(1..=ROW_BYTES_MAX) => {}
-            Some(0) => return Err("nothing in a row".to_owned()),
+            Some(0) => return Err("empty rows".to_owned()),
             _ => return Err(format!("rows of more than {ROW_BYTES_MAX} bytes")),
         }
         match (self.element, &self.shape[..]) {
@@ -124,7 +124,8 @@ impl Layout {
                     _ => ("x", "integers from 0 to 255"),
                 };
                 Err(format!(
-                    "images that are not uint8; numpy: {change}.astype(\"uint8\") makes such of {values}"
+                    "images that are not uint8; numpy: {change}.astype(\"uint8\") converts \
+                     {values}"
                 ))
             }
             (_, shape) => Err(format!("{} dimensions", shape.len())),

@@ -58,7 +58,7 @@ impl ArrayRows {
         };
         let Some(first) = arrays.first() else {
             let expected = "arrays of numbers with a row for each example";
-            return Err(refused("has no array that makes a table".to_owned(), expected));
+            return Err(refused("has no array that can be read as a table".to_owned(), expected));
         };
         let (rows, first) = (first.layout.rows(), first.name.clone());
         let (mut names, mut open) = (Vec::new(), Vec::new());
@@ -69,7 +69,7 @@ impl ArrayRows {
             if layout.rows() != rows {
                 let other = layout.rows();
                 let found = format!("has {rows} rows in {first} and {other} in {name}");
-                return Err(refused(found, "as many in both"));
+                return Err(refused(found, "the same number in both"));
             }
             names.extend(columns(path, &name, role)?);
             let wanted = pixels || matches!(role, Role::Columns(..));

@@ -48,7 +48,7 @@ fn read_header(bytes: &mut dyn Read) -> io::Result<Layout> {
         0x0c => Element::Signed(4),
         0x0d => Element::Float(4),
         0x0e => Element::Float(8),
-        _ => return Err(io::Error::new(ErrorKind::InvalidData, "it names no type of numbers")),
+        _ => return Err(io::Error::new(ErrorKind::InvalidData, "its data type is unknown")),
     };
     let mut shape = Vec::new();
     for _ in 0..start[3] {

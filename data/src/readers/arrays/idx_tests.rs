@@ -48,7 +48,7 @@ fn images_without_labels_can_be_read() {
 fn labels_must_be_as_many_as_images() {
     let folder = mnist();
     folder.write("mnist/train-labels-idx1-ubyte", TEST_LABELS);
-    let expected = "has 2 rows in image and 1 in label, expected as many in both";
+    let expected = "has 2 rows in image and 1 in label, expected the same number in both";
     let told = folder.mistake("mnist");
     assert_eq!(told, format!("mnist/train-images-idx3-ubyte.gz: {expected}"));
 }

@@ -25,7 +25,7 @@ pub(crate) fn read_header(bytes: &mut dyn Read) -> io::Result<Header> {
     bytes.read_exact(&mut length[..if long { 4 } else { 2 }])?;
     let length = u32::from_le_bytes(length) as usize;
     if !start.starts_with(MARK) || length > HEADER_BYTES_MAX {
-        return Err(broken("its header is no header of an array"));
+        return Err(broken("its header is not a valid array header"));
     }
     let mut header = vec![0; length];
     bytes.read_exact(&mut header)?;
@@ -46,7 +46,7 @@ fn layout(header: &str) -> io::Result<Result<Layout, String>> {
     let (Some(kind), Some(order), Some(shape)) =
         (value("descr"), value("fortran_order"), value("shape"))
     else {
-        return Err(broken("its header does not name a type, an order and a shape"));
+        return Err(broken("its header does not specify a dtype, an order and a shape"));
     };
     let shape = shape.strip_prefix('(').and_then(|shape| shape.split_once(')'));
     let lengths = shape.map(|(shape, _)| {

@@ -155,18 +155,19 @@ fn what_makes_no_table_is_told() {
         (array("<c16", "2,"), "is an array of complex numbers, expected an array of numbers"),
         (
             array("<f4", "2, 2, 2"),
-            "is an array of images that are not uint8; numpy: (255 * x).astype(\"uint8\") makes such of",
+            "is an array of images that are not uint8; numpy: (255 * x).astype(\"uint8\") \
+             converts",
         ),
         (array("<f8", ""), "is an array of a single value, expected an array of numbers"),
-        (array("<f8", "9, 1"), "corrupt NumPy (it ends too early), expected a whole file"),
-        (array("<f8", "0, 1"), "has columns and no row"),
+        (array("<f8", "9, 1"), "corrupt NumPy (it is truncated), expected an intact file"),
+        (array("<f8", "0, 1"), "has columns but no rows"),
     ] {
         let told = Folder::with(&[("t.npy", &array)]).mistake("t.npy");
         assert!(told.starts_with(&format!("t.npy: {expected}")), "{told}");
     }
     let arrays = [("x", npy("|u1", false, "2,", &[1, 2])), ("y", npy("|u1", false, "1,", &[1]))];
     let told = Folder::with(&[("t.npz", &npz(&arrays, false))]).mistake("t.npz");
-    assert_eq!(told, "t.npz: has 2 rows in x and 1 in y, expected as many in both");
+    assert_eq!(told, "t.npz: has 2 rows in x and 1 in y, expected the same number in both");
 }
 
 #[test]

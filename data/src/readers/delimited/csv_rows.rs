@@ -248,7 +248,7 @@ impl Rows for CsvRows {
                 _ if self.records.has_stray_quotes() => {
                     "; if quotes are part of the values, set data.quoting = false (predict: --quoting false)"
                 }
-                false => "; a text with a delimiter in it must stand in quotes",
+                false => "; a value that contains the delimiter must be quoted",
                 true => "",
             };
             return Err(DataError::Ragged {

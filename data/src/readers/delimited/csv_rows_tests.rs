@@ -44,7 +44,7 @@ fn all_rows_of_another_length_are_counted() {
                     line 4 has 3, line 7 has 3 and 1 more";
     assert_eq!(told, expected);
     assert!(
-        mistake("a,b\n1,2,3\n").ends_with("a text with a delimiter in it must stand in quotes")
+        mistake("a,b\n1,2,3\n").ends_with("a value that contains the delimiter must be quoted")
     );
 }
 
@@ -58,7 +58,7 @@ fn a_title_before_the_table_is_skipped() {
 fn files_without_rows_are_refused() {
     assert_eq!(mistake(""), "t.csv: is empty, expected rows");
     assert_eq!(mistake("\n\n"), "t.csv: is empty, expected rows");
-    assert_eq!(mistake("a,b\n"), "t.csv: has columns and no row, expected at least one row");
+    assert_eq!(mistake("a,b\n"), "t.csv: has columns but no rows, expected at least one row");
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn two_columns_of_one_name_are_told_apart_unless_they_are_cells() {
     assert_eq!(folder.read("t.csv").unwrap().names, ["a", "b", "a_3", "a_2"]);
     let source = Source { header: Some(true), ..folder.source("t.csv") };
     folder.write("t.csv", b"5,1,5,x\n1,2,3,x\n");
-    assert!(folder.mistake_of(&source).ends_with("like the others: header = false"));
+    assert!(folder.mistake_of(&source).ends_with("a data row, set header = false"));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn several_files_are_one_table_with_the_columns_of_the_first() {
         assert_eq!(folder.read(path).unwrap().rows, [["1", "2"], ["3", "4"]], "{path}");
     }
     folder.write("d/4.csv", b"a,c\n1,2\n");
-    let expected = "has no column \"b\" as d/1.csv, expected files with the same columns";
+    let expected = "has no column \"b\", unlike d/1.csv, expected files with the same columns";
     assert_eq!(folder.mistake("d"), format!("d/4.csv: {expected}"));
     folder.write("d/4.csv", b"a,b,c\n1,2,3\n");
     let expected = "has a column \"c\", unlike d/1.csv, expected files with the same columns";

@@ -24,11 +24,13 @@ pub(crate) struct Syntax {
     pub(crate) aligned: bool,
     /// See [`Source::legacy`].
     pub(crate) legacy: bool,
+    /// Whether blanks at the start of an unquoted cell are part of it.
+    pub(crate) verbatim: bool,
 }
 
 impl Syntax {
     pub(crate) const CSV: Self =
-        Self { delimiter: b',', quoting: true, aligned: false, legacy: false };
+        Self { delimiter: b',', quoting: true, aligned: false, legacy: false, verbatim: false };
 }
 
 /// How a text table is written.
@@ -60,6 +62,7 @@ impl Dialect {
             delimiter: *delimiter,
             quoting: source.quoting != Some(false),
             legacy: source.legacy,
+            verbatim: source.raw,
             ..Syntax::CSV
         };
         let aligned = delimiters.contains(&b' ').then(|| Syntax { aligned: true, ..syntax(&b' ') });

@@ -52,7 +52,7 @@ impl Quotes {
     }
 
     fn rewrite(&mut self, line: &[u8], number: u64, escapes: bool) -> Outcome {
-        let Syntax { delimiter, quoting, aligned, legacy } = self.syntax;
+        let Syntax { delimiter, quoting, aligned, legacy, verbatim } = self.syntax;
         let out = &mut self.rewritten;
         out.clear();
         let mut state = if self.open_since.is_some() { State::Quoted } else { State::CellStart };
@@ -73,6 +73,14 @@ impl Quotes {
                     State::Quoted
                 }
                 (State::Quoted, _) | (State::AfterQuote, QUOTE) => State::Quoted,
+                (State::CellStart, b' ')
+                    if verbatim
+                        && !aligned
+                        && delimiter != b' '
+                        && bytes.clone().find(|it| *it != b' ') != Some(QUOTE) =>
+                {
+                    State::Plain
+                }
                 (State::CellStart, b' ') if aligned || delimiter != b' ' && !legacy => continue,
                 (State::CellStart, QUOTE) if quoting => {
                     opened = Some(number);

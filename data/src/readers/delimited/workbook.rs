@@ -60,14 +60,17 @@ pub(crate) fn to_csv(
             };
             let others: Vec<&str> = others.iter().map(|(_, name)| *name).collect();
             if !others.is_empty() {
-                file.warnings.push(format!("{path}: sheet {best:?} is read, and {others:?} left out; data.sheet (predict: --sheet) chooses another"));
+                file.warnings.push(format!(
+                    "{path}: sheet {best:?} is read, and {others:?} skipped; data.sheet \
+                     (predict: --sheet) chooses another"
+                ));
             }
             *best
         }
     };
     let total = guarded(&path, || totals_row(&mut book, sheet))?;
     file.warnings.extend(
-        total.map(|row| format!("left out: {path}:{}, the totals row of a table", row + 1)),
+        total.map(|row| format!("excluded: {path}:{}, the totals row of a table", row + 1)),
     );
     Ok(file.with_content(guarded(&path, || convert(&mut book, sheet, total))?))
 }

@@ -46,7 +46,7 @@ pub(crate) fn guarded<T>(
     })?;
     // A damaged image is a mistake also where its decoder gives up.
     let decoded = catch_unwind(AssertUnwindSafe(|| decode(&bytes)));
-    decoded.unwrap_or_else(|_| Err("it is contradictory".to_owned()))
+    decoded.unwrap_or_else(|_| Err("it is malformed".to_owned()))
 }
 
 /// The pixels of `images`, one after the other, or all that are none.

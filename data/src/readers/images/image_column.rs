@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 pub(crate) fn notice(
     rows: &mut dyn Rows,
     folder: &Path,
+    within: Option<&Path>,
     size: Option<[u32; 2]>,
 ) -> Result<Vec<(String, Survey)>, DataError> {
     let Some(chunk) = rows.next()? else { return Ok(Vec::new()) };
@@ -26,7 +27,7 @@ pub(crate) fn notice(
         if 2 * named.len() <= filled {
             continue;
         }
-        let folders = folders.get_or_insert_with(|| Folders::around(folder));
+        let folders = folders.get_or_insert_with(|| Folders::around(folder, within));
         let sample = named
             .iter()
             .step_by(stride(named.len()))
@@ -35,9 +36,6 @@ pub(crate) fn notice(
     }
     Ok(found)
 }
-
-/// The variable that names a folder if rows are somebody else's: they name no image outside of it.
-pub const UPLOADS: &str = "WALLABY_UPLOADS";
 
 /// The folder of a table, and those in it.
 struct Folders {
@@ -48,13 +46,13 @@ struct Folders {
 }
 
 impl Folders {
-    fn around(folder: &Path) -> Self {
+    fn around(folder: &Path, within: Option<&Path>) -> Self {
         let listed = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
         let mut inner = entries(listed, "").unwrap_or_default();
         inner.retain(|path| path.is_dir());
-        let within = std::env::var_os(UPLOADS).map(PathBuf::from);
         // If the folder is none, nothing lies in it.
-        let within = within.map(|folder| folder.canonicalize().unwrap_or(folder));
+        let within =
+            within.map(|folder| folder.canonicalize().unwrap_or_else(|_| folder.to_owned()));
         Self { own: folder.to_owned(), inner, within }
     }
 
@@ -102,6 +100,7 @@ impl ImageColumns {
         rows: Box<dyn Rows>,
         columns: &[(String, Survey)],
         folder: &Path,
+        within: Option<&Path>,
         pixels: bool,
     ) -> Self {
         let mut heads = rows.heads().to_vec();
@@ -112,7 +111,7 @@ impl ImageColumns {
                 specs.push((at, survey.spec));
             }
         }
-        Self { rows, folders: Folders::around(folder), pixels, heads, specs, open: None }
+        Self { rows, folders: Folders::around(folder, within), pixels, heads, specs, open: None }
     }
 
     fn images(&self, texts: &Texts, spec: ImageSpec, places: &Places) -> Result<Cells, DataError> {

@@ -122,7 +122,7 @@ fn all_broken_images_are_told_at_once() {
     let start = "photos: cannot decode cat/0.png (empty), dog/2.jpg (neither PNG nor JPEG), dog/3";
     assert!(told.starts_with(start), "{told}");
     let told = folder.mistake("photos/dog/2.jpg");
-    let expected = "expected whole PNG or JPEG files";
+    let expected = "expected intact PNG or JPEG files";
     assert_eq!(told, format!("photos/dog: cannot decode 2.jpg (neither PNG nor JPEG), {expected}"));
 }
 
@@ -148,5 +148,5 @@ fn jpeg_images_are_read_in_grey_and_in_colours() {
     assert!(pixels.chunks(3).all(near), "{told}");
     // A partial file would be filled up with grey by the decoder.
     folder.write("colours.jpg", &colours[..colours.len() - 5]);
-    assert!(folder.mistake("colours.jpg").contains("it ends too early"));
+    assert!(folder.mistake("colours.jpg").contains("it is truncated"));
 }

@@ -234,7 +234,7 @@ fn open_jpeg(bytes: &[u8]) -> Result<(Jpeg<'_>, ImageSize, Orientation), String>
 fn jpeg(bytes: &[u8]) -> Result<(Picture, Orientation), String> {
     // The decoder fills up what is missing with grey.
     if !has_end(bytes) {
-        return Err("it ends too early".to_owned());
+        return Err("it is truncated".to_owned());
     }
     let (mut decoder, size, orientation) = open_jpeg(bytes)?;
     let mut pixels = vec![0; size.bytes()];

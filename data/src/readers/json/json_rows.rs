@@ -21,7 +21,7 @@ pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
         loop {
             match objects.advance()? {
                 Found::End => break,
-                Found::Other(line) => mistakes.add(|| format!("line {line} (no object)")),
+                Found::Other(line) => mistakes.add(|| format!("line {line} (not an object)")),
                 Found::Object(line) => {
                     if let Err(error) = keys.read(objects.object(), &mut row) {
                         mistakes.add(|| explain(line, &error));
@@ -44,7 +44,7 @@ pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
             Err(DataError::NoRows { path: path(), found: "is empty", expected: "rows" })
         }
         false => {
-            let found = "has objects without single values";
+            let found = "has objects without scalar values";
             let expected = "an object for each row, such as {\"age\": 31}; \
                             pandas: to_json(orient=\"records\", lines=True)";
             Err(DataError::NoRows { path: path(), found, expected })

@@ -60,7 +60,7 @@ fn all_lines_that_are_no_objects_are_counted() {
     assert_eq!(
         told,
         "t.jsonl: no JSON object in line 2 (EOF while parsing an object, column 6), \
-         line 3 (EOF while parsing a string, column 7), line 4 (no object) and 1 more, \
+         line 3 (EOF while parsing a string, column 7), line 4 (not an object) and 1 more, \
          expected one for each row, such as {\"age\": 31}"
     );
 }
@@ -68,7 +68,7 @@ fn all_lines_that_are_no_objects_are_counted() {
 #[test]
 fn a_table_of_columns_is_told_from_one_of_rows() {
     let told = mistake("{\"a\": {\"0\": 1, \"1\": 2}, \"b\": {\"0\": 1, \"1\": 2}}");
-    assert!(told.starts_with("t.jsonl: has objects without single values, expected"), "{told}");
+    assert!(told.starts_with("t.jsonl: has objects without scalar values, expected"), "{told}");
 }
 
 #[test]

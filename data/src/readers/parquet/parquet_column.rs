@@ -46,7 +46,7 @@ impl Kind {
             return Err("a list");
         }
         if column.name().starts_with("__index_level_") {
-            return Err("the row numbers of pandas");
+            return Err("the pandas index");
         }
         match column.physical_type() {
             Type::BOOLEAN => Ok(Kind::Flag),

@@ -63,7 +63,7 @@ impl ParquetRows {
             let image = images.iter().find(|(image, _)| *image == name);
             match Kind::of(column) {
                 _ if is_file_name(&name, images) => {
-                    left_out.push(format!("{name} (where an image was)"));
+                    left_out.push(format!("{name} (an image's file name)"));
                 }
                 Err(reason) => left_out.push(format!("{name} ({reason})")),
                 Ok(kind) => {
@@ -80,7 +80,7 @@ impl ParquetRows {
             }
         }
         if kinds.is_empty() {
-            let (path, found) = (path.to_string(), "has no column of single values");
+            let (path, found) = (path.to_string(), "has no column of scalar values");
             return Err(DataError::NoRows { path, found, expected: "a table" });
         }
         let heads = heads::of(&path, names.iter().map(|(name, form)| (name.as_str(), *form)))?;
@@ -150,7 +150,7 @@ pub(crate) fn guarded<T>(
     read: impl FnOnce() -> Result<T, ParquetError>,
 ) -> Result<T, DataError> {
     let read = catch_unwind(AssertUnwindSafe(read));
-    let result = read.unwrap_or_else(|_| Err(ParquetError::General("it is contradictory".into())));
+    let result = read.unwrap_or_else(|_| Err(ParquetError::General("it is malformed".into())));
     result.map_err(|error| {
         let (path, reason) = (path.to_owned(), error.to_string());
         DataError::Damaged { path, format: Format::Parquet, reason }

@@ -107,7 +107,7 @@ fn every_flat_type_is_read_and_lists_are_left_out() {
     assert_eq!(read.rows, [rows, rows].concat());
     assert_eq!(read.numbers, [1, 2, 3, 4, 5, 6]);
     let files = folder.source("t.parquet").find(None).unwrap();
-    let left_out = ["tags (a list)", "__index_level_0__ (the row numbers of pandas)"];
+    let left_out = ["tags (a list)", "__index_level_0__ (the pandas index)"];
     assert_eq!(files.left_out(), left_out);
     let forms: Vec<Form> = files.open(false).unwrap().heads().iter().map(|it| it.form).collect();
     assert_eq!(
@@ -124,7 +124,7 @@ fn a_damaged_file_is_a_mistake_and_no_panic() {
 #[test]
 fn a_file_without_rows_says_so() {
     let folder = Folder::with(&[("t.parquet", &file(0, Compression::UNCOMPRESSED))]);
-    let expected = "t.parquet: has columns and no row, expected at least one row";
+    let expected = "t.parquet: has columns but no rows, expected at least one row";
     assert_eq!(folder.mistake("t.parquet"), expected);
 }
 
@@ -177,5 +177,5 @@ fn images_in_cells_are_read_as_hugging_face_stores_them() {
     assert_eq!(read.rows, [["[7, 7]", "3"], ["[8, 8]", "4"]]);
     let files = folder.source("t.parquet").find(None).unwrap();
     assert_eq!(files.natural_target(), Some("label"));
-    assert_eq!(files.left_out(), ["image.path (where an image was)"]);
+    assert_eq!(files.left_out(), ["image.path (an image's file name)"]);
 }

@@ -1,0 +1,153 @@
+//! Tables that reach a class as they are: split and partitioned, but neither scaled nor encoded.
+//!
+//! A partition is JSON lines: its [`Schema`], then one list per row, which holds the target's class
+//! index or value, and then the cells.
+
+mod columns;
+mod plan;
+mod records;
+mod writer;
+
+pub use plan::RawPlan;
+
+use crate::column_ref::ColumnRef;
+use crate::error::DataError;
+use crate::partition::Target;
+use crate::problem::Task;
+use crate::source::Source;
+use crate::spec::DataSpec;
+use records::Table;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::io::{self, BufRead};
+
+/// What a study says about a raw table, besides its [`DataSpec`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RawSpec {
+    /// Any number of target columns.
+    pub targets: Vec<ColumnRef>,
+    /// The column of sample weights.
+    pub weight: Option<ColumnRef>,
+}
+
+/// The type of a column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    /// 64-bit integers, none missing.
+    Integer,
+    /// Numbers; missing ones are NaN.
+    Float,
+    /// None missing.
+    Boolean,
+    /// Strings.
+    Text,
+    /// Lists of integers, all of one length.
+    Integers,
+    /// Lists of numbers, all of one length.
+    Floats,
+    /// Anything else.
+    Object,
+}
+
+/// A column.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Column {
+    /// As in the file.
+    pub name: String,
+    /// Its type.
+    pub kind: Kind,
+    /// Whether it is a feature, rather than a target, the weight or the split.
+    pub is_input: bool,
+}
+
+/// The columns of a raw table, and their roles.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schema {
+    /// In the order of a row's cells.
+    pub columns: Vec<Column>,
+    /// The names of the targets.
+    pub targets: Vec<String>,
+    /// The name of the sample weights.
+    pub weight: Option<String>,
+}
+
+/// The targets of a partition, for metrics.
+///
+/// # Errors
+/// It cannot be read.
+pub fn targets(partition: impl BufRead, task: &Task) -> io::Result<Target> {
+    let first = |line: io::Result<String>| {
+        let line = line?;
+        let cell = line.trim_start_matches('[').split([',', ']']).next().unwrap_or_default();
+        Ok(cell.parse::<f64>().unwrap_or(0.0))
+    };
+    let values =
+        partition.lines().skip(1).map(first).collect::<io::Result<Vec<f64>>>()?.into_iter();
+    Ok(match task {
+        Task::Classification { .. } => Target::Classes(values.map(|it| it as _).collect()),
+        _ => Target::Values(values.map(|it| it as f32).collect()),
+    })
+}
+
+/// Rows to predict.
+#[derive(Debug)]
+pub struct RawRows {
+    /// A partition of their input columns.
+    pub partition: Vec<u8>,
+    /// Their number.
+    pub rows: usize,
+    /// The names and cells of the columns that were asked for.
+    pub kept: Vec<(String, Vec<String>)>,
+}
+
+impl Schema {
+    /// Reads the input columns of other rows, with the types that they had in training.
+    ///
+    /// # Errors
+    /// A column is missing, or a cell has another type.
+    pub fn read(&self, source: &Source, keep: &[ColumnRef]) -> Result<RawRows, DataError> {
+        let inputs: Vec<Column> = self.columns.iter().filter(|it| it.is_input).cloned().collect();
+        let mut table = Table::open(source, inputs.iter().map(|it| &*it.name).collect())?;
+        let names = table.columns()?;
+        let all: Vec<&str> = names.iter().map(String::as_str).collect();
+        let mut wanted: Vec<String> = inputs.iter().map(|it| it.name.clone()).collect();
+        let mut kept = Vec::new();
+        for column in keep {
+            kept.push((names[column.place(table.name(), &all)?].clone(), Vec::new()));
+        }
+        wanted.extend(kept.iter().map(|(name, _)| name.clone()));
+        let schema = Self { columns: inputs, targets: Vec::new(), weight: None };
+        let (mut partition, mut rows) = (writer::header(&schema), 0);
+        table.read(&wanted, |place, cells| {
+            let (own, others) = cells.split_at(schema.columns.len());
+            writer::row(&mut partition, &Value::Null, own, &schema, place)?;
+            kept.iter_mut()
+                .zip(others)
+                .for_each(|((_, texts), cell)| texts.push(cell.text().into_owned()));
+            rows += 1;
+            Ok(())
+        })?;
+        if rows == 0 {
+            return Err(DataError::NoRows {
+                path: table.name().to_owned(),
+                found: "is empty",
+                expected: "rows",
+            });
+        }
+        Ok(RawRows { partition, rows, kept })
+    }
+}
+
+impl RawSpec {
+    /// Reads the table twice: for its types, and for its split.
+    ///
+    /// # Errors
+    /// The first thing that makes it unusable.
+    pub fn plan(&self, spec: &DataSpec, tell: crate::Tell) -> Result<RawPlan, DataError> {
+        RawPlan::new(self, spec, tell)
+    }
+}
+
+#[cfg(test)]
+mod tests;

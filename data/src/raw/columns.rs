@@ -1,0 +1,114 @@
+//! The type of a raw column. A column without types is text unless every cell reads as one other type.
+
+use super::Kind;
+use super::records::{Cell, FLOAT, float};
+use serde_json::Value;
+use std::borrow::Cow;
+
+/// Missing values among numbers. In text they stay as they are.
+const MISSING: [&str; 7] = ["", "NA", "N/A", "NaN", "nan", "null", "NULL"];
+
+/// What an untyped cell stands for, if it is not text. `007` and `+1` are text, as in JSON.
+fn parsed(text: &str) -> Option<Value> {
+    match text.trim() {
+        text if MISSING.contains(&text) => Some(Value::Null),
+        "True" | "TRUE" => Some(true.into()),
+        "False" | "FALSE" => Some(false.into()),
+        text @ ("inf" | "-inf") => text.parse().ok().map(float),
+        text => match serde_json::from_str(text) {
+            Ok(Value::String(_) | Value::Object(_)) => None,
+            // An identifier of 20 digits or more would be rounded.
+            Ok(Value::Number(it)) if !it.is_i64() && !text.contains(['.', 'e', 'E']) => None,
+            Ok(value) => Some(value),
+            // `.5` and `5.`
+            Err(_)
+                if text.trim_start_matches('-').starts_with('.')
+                    || text.ends_with('.') && !text.starts_with('0') =>
+            {
+                text.parse().ok().map(float)
+            }
+            Err(_) => None,
+        },
+    }
+}
+
+pub(super) fn number(value: &Value) -> Option<f64> {
+    value.as_f64().or_else(|| value.get(FLOAT)?.as_str()?.parse().ok())
+}
+
+/// Whether a float holds it exactly.
+fn fits_float(value: &Value) -> bool {
+    let is_large = value.as_i64().map_or(value.is_u64(), |it| it.unsigned_abs() > 1 << 53);
+    number(value).is_some() && !is_large
+}
+
+/// A cell as a column of this type holds it; `None` if it cannot.
+pub(super) fn typed(cell: &Cell, kind: Kind) -> Option<Cow<'_, Value>> {
+    let value = match cell {
+        Cell::Untyped(text) if kind == Kind::Text => return Some(Cow::Owned(text.as_str().into())),
+        Cell::Untyped(text) if kind == Kind::Object => {
+            Cow::Owned(parsed(text).unwrap_or_else(|| text.as_str().into()))
+        }
+        Cell::Untyped(text) => Cow::Owned(parsed(text)?),
+        Cell::Typed(value) => Cow::Borrowed(value),
+    };
+    let items = |fits: fn(&Value) -> bool| value.as_array().is_some_and(|all| all.iter().all(fits));
+    let fits = match kind {
+        Kind::Integer => value.is_i64(),
+        Kind::Float => value.is_null() || fits_float(&value),
+        Kind::Boolean => value.is_boolean(),
+        Kind::Text if !value.is_null() && !value.is_string() => {
+            return Some(Cow::Owned(cell.text().into()));
+        }
+        Kind::Integers => items(Value::is_i64),
+        Kind::Floats => items(fits_float),
+        Kind::Text | Kind::Object => true,
+    };
+    fits.then_some(value)
+}
+
+/// The types that all cells of a column so far allow.
+#[derive(Debug, Clone)]
+pub(super) struct Candidates {
+    /// The narrowest first.
+    kinds: Vec<Kind>,
+    length: Option<usize>,
+    has_strings: bool,
+    has_typed_others: bool,
+    pub(super) missing: u64,
+}
+
+impl Default for Candidates {
+    fn default() -> Self {
+        let kinds = vec![Kind::Integer, Kind::Float, Kind::Boolean, Kind::Integers, Kind::Floats];
+        Self { kinds, length: None, has_strings: false, has_typed_others: false, missing: 0 }
+    }
+}
+
+impl Candidates {
+    pub(super) fn add(&mut self, cell: &Cell) {
+        let value = match cell {
+            Cell::Untyped(text) if self.has_strings => {
+                self.missing += u64::from(text.is_empty());
+                return;
+            }
+            Cell::Untyped(text) => {
+                Cow::Owned(Cell::Typed(parsed(text).unwrap_or_else(|| "".into())))
+            }
+            typed => Cow::Borrowed(typed),
+        };
+        let Cell::Typed(inner) = &*value else { return };
+        self.missing += u64::from(inner.is_null());
+        self.has_strings |= inner.is_string();
+        self.has_typed_others |=
+            matches!(cell, Cell::Typed(it) if !it.is_string() && !it.is_null());
+        let length = inner.as_array().map(Vec::len);
+        let is_ragged = length.is_some_and(|length| *self.length.get_or_insert(length) != length);
+        self.kinds.retain(|kind| !is_ragged && typed(&value, *kind).is_some());
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        let is_text = self.has_strings && !self.has_typed_others;
+        self.kinds.first().copied().unwrap_or(if is_text { Kind::Text } else { Kind::Object })
+    }
+}

@@ -1,0 +1,87 @@
+//! Users' own files as partitions: found by pattern and identified by their hash, but never parsed.
+
+mod arrange;
+mod hashes;
+mod listing;
+mod pattern;
+
+pub use arrange::Arranged;
+pub use hashes::hash;
+pub use listing::{Listing, is_allowed, list};
+pub use pattern::{SHARDS_MAX, full_name, natural_order, unmatched};
+
+use crate::source::web_file::{Cached, S3, cache_folder};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Whether a pattern names objects in S3-compatible storage.
+pub fn is_s3(pattern: &str) -> bool {
+    pattern.starts_with(S3)
+}
+
+/// A file that matches a pattern.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Shard {
+    /// Its path below the pattern's fixed prefix.
+    pub name: String,
+    /// Its length.
+    pub bytes: u64,
+    /// Where it is.
+    pub location: Location,
+}
+
+/// Where a shard is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Location {
+    /// On this machine; the path is canonical.
+    File(PathBuf),
+    /// In S3.
+    Object {
+        /// `s3://bucket/key`.
+        address: String,
+        /// Its ETag when it was listed.
+        version: String,
+    },
+}
+
+impl Shard {
+    /// Its hash, if that is known without reading it.
+    pub fn known_hash(&self) -> Option<[u8; 32]> {
+        match &self.location {
+            Location::File(path) => hashes::known(path),
+            Location::Object { .. } => hashes::recall(&self.object_key()?),
+        }
+    }
+
+    fn object_key(&self) -> Option<String> {
+        let Location::Object { address, version } = &self.location else { return None };
+        (!version.is_empty()).then(|| format!("{address} {version} {}", self.bytes))
+    }
+
+    /// A local file with its content, and its hash. An object is downloaded into `downloads`, by
+    /// default the user's cache, unless it is there already.
+    ///
+    /// # Errors
+    /// It cannot be read, or has changed since it was listed.
+    pub fn open(&self, downloads: Option<&Path>) -> io::Result<(PathBuf, [u8; 32])> {
+        let path = match &self.location {
+            Location::File(path) => path.clone(),
+            Location::Object { address, .. } => {
+                let cached = Cached::of(address, downloads.unwrap_or(&cache_folder()))?;
+                if let Some(why) = cached.renew(address)? {
+                    return Err(io::Error::other(why));
+                }
+                cached.whole
+            }
+        };
+        let digest = hash(&path, false)?;
+        if path.metadata()?.len() != self.bytes {
+            return Err(io::Error::other("it changed while it was read"));
+        }
+        self.object_key().inspect(|key| hashes::remember(key, digest, true));
+        Ok((path, digest))
+    }
+}
+
+#[cfg(test)]
+mod tests;

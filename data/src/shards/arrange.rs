@@ -1,0 +1,83 @@
+//! Which shards are held out, and which form each partition. Depends only on their order and the seed.
+
+use crate::error::DataError;
+use crate::partition::shuffle::permutation;
+use crate::spec::{DataSpec, HeldBack};
+
+/// Shards by their use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Arranged<T> {
+    /// By partition.
+    pub partitions: Vec<Vec<T>>,
+    /// At least one.
+    pub validation: Vec<T>,
+    /// Perhaps none.
+    pub test: Vec<T>,
+}
+
+impl<T> Arranged<T> {
+    /// `validation` and `test` are the shards of their own patterns. A fraction is taken from `shards`.
+    ///
+    /// # Errors
+    /// Too few shards.
+    pub fn new(
+        spec: &DataSpec,
+        shards: Vec<T>,
+        mut validation: Vec<T>,
+        mut test: Vec<T>,
+    ) -> Result<Self, DataError> {
+        let all = shards.len();
+        let count = |part: &HeldBack| match part {
+            HeldBack::Share(share) if *share > 0.0 => {
+                ((all as f64 * share).round() as usize).max(1)
+            }
+            _ => 0,
+        };
+        let (tested, held) = (count(&spec.test), count(&spec.test) + count(&spec.validation));
+        if held >= all {
+            let problem = format!(
+                "holding out {held} of {all} shards leaves none to train on; set data.validation to \
+                 files of its own"
+            );
+            return Err(DataError::Key { key: "validation", problem });
+        }
+        let mut training = Vec::new();
+        for (shard, rank) in shards.into_iter().zip(permutation(all, spec.seed)) {
+            match rank as usize {
+                rank if rank < tested => test.push(shard),
+                rank if rank < held => validation.push(shard),
+                _ => training.push(shard),
+            }
+        }
+        let all = training.len();
+        let count = spec.partitions.map_or(all, |count| count as usize);
+        if count > all {
+            let problem = format!("{count}: expected at most {all}, the number of training shards");
+            return Err(DataError::Key { key: "partitions", problem });
+        }
+        let mut partitions: Vec<Vec<T>> = (0..count).map(|_| Vec::new()).collect();
+        training.into_iter().enumerate().for_each(|(at, it)| partitions[at * count / all].push(it));
+        Ok(Self { partitions, validation, test })
+    }
+
+    /// Training, validation and test shards, in this order.
+    pub fn all(&self) -> impl Iterator<Item = &T> {
+        self.partitions.iter().flatten().chain(&self.validation).chain(&self.test)
+    }
+
+    /// The same arrangement of other values.
+    ///
+    /// # Errors
+    /// The first of `change`.
+    pub fn try_map<U, E>(
+        &self,
+        mut change: impl FnMut(&T) -> Result<U, E>,
+    ) -> Result<Arranged<U>, E> {
+        let mut all = |shards: &Vec<T>| shards.iter().map(&mut change).collect::<Result<_, E>>();
+        Ok(Arranged {
+            partitions: self.partitions.iter().map(&mut all).collect::<Result<_, E>>()?,
+            validation: all(&self.validation)?,
+            test: all(&self.test)?,
+        })
+    }
+}
