@@ -51,19 +51,19 @@ pub enum DeviceError {
         kind: DeviceKind,
     },
     /// The card is a program that runs on the processor, slower than `cpu`.
-    #[error("{name} is software that runs on the CPU: cpu is faster")]
+    #[error("{name} is a software renderer that runs on the CPU: device cpu is faster")]
     Software {
         /// The name that it gives itself.
         name: String,
     },
     /// The card is there and its first use failed.
-    #[error("{name} failed at its first use, expected a working driver")]
+    #[error("{name} failed on first use, expected a working driver")]
     Unusable {
         /// The name that it gives itself.
         name: String,
     },
     /// The card is there, beside a better one of another model: the results of the two would differ.
-    #[error("{name} is of another model than the first GPU, so its results would differ")]
+    #[error("{name} is a different model from the first GPU, so its results would differ")]
     Odd {
         /// The name that it gives itself.
         name: String,

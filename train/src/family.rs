@@ -1,7 +1,7 @@
 //! The contract of a model family: what a trainer asks, and what it gets.
 //! Knows nothing of networks; a family may be anything that learns from partitions.
 
-use crate::{Device, DeviceKind, Hosting, Progress, UnitError};
+use crate::{Cache, Device, DeviceKind, Hosting, Progress, UnitError};
 use std::collections::BTreeMap;
 use wallaby_core::ids::Digest;
 use wallaby_core::parameter::{Parameter, complete};
@@ -139,8 +139,10 @@ pub struct Unit<'a> {
     pub unit_seed: Seed,
     /// The state before the unit; `None` for an untrained model.
     pub state: Option<&'a [u8]>,
-    /// Which partition it visits, if a card may keep the rows for others that visit it.
+    /// The digest of its partition, if that is a stored one.
     pub partition: Option<Digest>,
+    /// Where derived values may be kept for later units.
+    pub cache: Option<&'a dyn Cache>,
     /// Where to compute.
     pub device: &'a Device,
     /// Is told of every batch.
@@ -166,6 +168,7 @@ impl<'a> Unit<'a> {
             unit_seed: seed,
             state: None,
             partition: None,
+            cache: None,
             device,
             progress,
             hosting: Hosting::NONE,

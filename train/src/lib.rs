@@ -8,6 +8,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod cache;
 pub mod checkpoint;
 pub mod conformance;
 pub mod device;
@@ -24,6 +25,7 @@ pub mod synthetic;
 mod testing;
 mod units;
 
+pub use cache::{Cache, Cached};
 pub use checkpoint::CheckpointError;
 pub use checkpoint::export::{Exported, exported, kept_files};
 pub use device::canary;
@@ -53,7 +55,7 @@ pub use networks::network::{Architecture, Network};
 pub use networks::neural;
 pub use networks::neural::Neural;
 pub use optimization::recipe::SCHEDULE_EPOCHS;
-pub use program::{Hosting, Program, Workers, described};
+pub use program::{Hosting, Program, Workers, described, described_with};
 pub use registry::{Declared, Registry, RegistryError};
 pub use settings::Settings;
 pub use units::progress;

@@ -13,7 +13,7 @@ use wallaby_programs::checkpoint::Checkpoint;
 pub use wallaby_programs::template::quoted;
 use wallaby_programs::{Error, Job, RESUMES, trial};
 pub use wallaby_programs::{FOLDER, Hosting, is_about_program, is_inside};
-pub use workers::{Workers, described};
+pub use workers::{Workers, described, described_with};
 
 const COMMAND: &str =
     "The command to run; {learning_rate} is replaced by that hyperparameter's value.";

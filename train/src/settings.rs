@@ -57,7 +57,7 @@ impl<'a> Settings<'a> {
     /// # Errors
     /// It is missing or no text.
     pub fn word(self, name: &str) -> Result<&'a str, UnitError> {
-        self.read(name, "a word", Value::as_text)
+        self.read(name, "a string", Value::as_text)
     }
 
     /// A list of whole numbers, none negative.

@@ -22,6 +22,10 @@ const INPUTS: usize = 600;
 /// Outputs of the first layer.
 const HIDDEN: usize = 13;
 
+/// Raised whenever a built-in family computes other bits than before on the same machine. Stored
+/// studies then see another class, rather than results that do not reproduce.
+const REVISION: u8 = 1;
+
 /// A network of the operations in which processors are known to differ.
 #[derive(Debug, Module)]
 struct Probe {
@@ -95,7 +99,8 @@ pub fn canary(device: &Device) -> Result<Digest, UnitError> {
     let progress = Progress::default();
     let unit = Unit::first(&config, &problem, seed, device, &progress);
     let state = family.train(&unit, &partition)?.state;
-    Ok(class_of(Checkpoint::parse(&state)?.tensors))
+    let hardware = class_of(Checkpoint::parse(&state)?.tensors);
+    Ok(Digest::of(&[&hardware.0[..], &[REVISION]].concat()))
 }
 
 /// A digest of the tensors alone, whatever else a checkpoint holds. The framing is frozen: stored

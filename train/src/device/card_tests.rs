@@ -1,10 +1,16 @@
 //! Families on a graphics card, beside the processor. Software that behaves like a card will do.
 
-use crate::canary;
-use crate::{Device, DeviceKind, Devices, Registry, conformance, synthetic, testing};
+use crate::checkpoint::restore;
+use crate::kernels::operation::is_on_cpu;
+use crate::{Architecture, Batch, Device, DeviceKind, Devices, Family, Mode, Network, Neural};
+use crate::{Cnn, Linear, Mlp, Recurrent, Resnet, Transformer};
+use crate::{Progress, Registry, Unit, canary, conformance, synthetic, testing};
 use std::io::Write;
+use std::sync::Arc;
+use wallaby_core::parameter::complete;
+use wallaby_core::seed::Seed;
 use wallaby_core::value::Value;
-use wallaby_data::ImageSize;
+use wallaby_data::{ImageSize, Partition, Problem};
 
 /// A card, or nothing where there is none, unless software is to stand in for it.
 fn card() -> Option<Device> {
@@ -18,28 +24,44 @@ fn card() -> Option<Device> {
     }
 }
 
+/// Requires that a network computes on the GPU, and reaches the CPU's loss there.
+fn check<A: Architecture + Copy>(
+    gpu: &Device,
+    architecture: A,
+    settings: &[(&str, Value)],
+    (problem, rows): &(Problem, Partition),
+) {
+    let (family, name) = (Neural(architecture), architecture.name());
+    let given = [settings, &[("batch_size", Value::Int(16)), ("clip", 1.0.into())]].concat();
+    let config = given.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+    let (config, progress) = (complete(&family.parameters(), &config), Progress::default());
+    let unit = Unit::first(&config, problem, Seed::of_study(1), gpu, &progress);
+    let network = restore::network(&architecture, &unit, None, &gpu.training()).unwrap();
+    let batch = Batch::gather(rows, &problem.inputs, &[0, 1], &gpu.training()).unwrap();
+    let output = network.forward(batch, &mut Mode::training(unit.unit_seed));
+    assert!(output.device() == gpu.training() && !is_on_cpu(&output), "{name}");
+
+    let on = |device| testing::trained_on(device, &family, &given, problem, rows, 2)["loss"];
+    let (here, there) = (on(&Device::cpu()), on(gpu));
+    assert!((there / here - 1.0).abs() < 1e-3, "{name} {settings:?}: {there} against {here}");
+}
+
 #[test]
-fn every_network_learns_on_a_card_what_it_learns_on_the_processor() {
-    let Some(card) = card() else { return };
+fn every_network_learns_on_a_gpu_what_it_learns_on_the_cpu() {
+    let Some(gpu) = card() else { return };
     let size = ImageSize { height: 6, width: 6, channels: 1 };
     let (images, sequences) = (synthetic::images(1, 40, size, 2), synthetic::categories(1, 40, 3));
+    check(&gpu, Linear, &[], &sequences);
+    check(&gpu, Mlp, &[("dropout", 0.2.into())], &sequences);
+    check(&gpu, Cnn, &[], &images);
+    check(&gpu, Cnn, &[("batch_norm", Value::Bool(true)), ("pooling", "mean".into())], &images);
+    check(&gpu, Resnet, &[], &images);
+    check(&gpu, Recurrent, &[], &sequences);
+    check(&gpu, Recurrent, &[("cell", "lstm".into()), ("layers", 2.into())], &sequences);
+    check(&gpu, Transformer, &[], &sequences);
     let registry = Registry::built_in();
-    let mut learnt = 0;
-    for family in registry.families().filter(|family| !family.wants_all_rows()) {
-        for (problem, rows) in [&images, &sequences] {
-            if family.takes(problem).is_err() {
-                continue;
-            }
-            let given = [("batch_size", Value::Int(16)), ("clip", 1.0.into())];
-            let on =
-                |device| testing::trained_on(device, &**family, &given, problem, rows, 2)["loss"];
-            let (here, there) = (on(&Device::cpu()), on(&card));
-            let name = family.name();
-            assert!((there / here - 1.0).abs() < 1e-3, "{name}: {there} against {here}");
-            learnt += 1;
-        }
-    }
-    assert!(learnt >= 8, "{learnt}");
+    let is_network = |it: &&Arc<dyn Family>| !it.wants_all_rows() && it.program().is_none();
+    assert_eq!(registry.families().filter(is_network).count(), 6, "a family is not checked above");
 }
 
 #[test]

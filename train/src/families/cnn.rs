@@ -2,13 +2,12 @@
 //! halves the image, and after them a perceptron, which is given all other inputs too.
 
 use crate::families::mlp::{Perceptron, widths};
-use crate::kernels::image_ops::{self, Then};
+use crate::kernels::images::{Pooling, batch_norm, channels_first, convolve, pool};
 use crate::settings::Settings;
 use crate::units::augmentation::Augmentation;
 use crate::{Activation, Architecture, Batch, Initial, Mlp, Mode, Network, UnitError};
 use burn::module::Module;
 use burn::nn::conv::{Conv2d, Conv2dConfig};
-use burn::nn::pool::AvgPool2dConfig;
 use burn::nn::{BatchNorm, BatchNormConfig, PaddingConfig2d};
 use burn::tensor::{Device, Tensor};
 use wallaby_core::parameter::{Accepts, Parameter};
@@ -45,7 +44,7 @@ pub(crate) struct Block {
     #[module(skip)]
     activation: Activation,
     #[module(skip)]
-    takes_greatest: bool,
+    pooling: Pooling,
 }
 
 impl Architecture for Cnn {
@@ -100,7 +99,7 @@ impl Architecture for Cnn {
         let (mut channels, mut height, mut width) = image_of(&problem.inputs, self.name())?;
         let kernel = [settings.count("kernel")?; 2];
         let (has_norm, activation) = (settings.flag("batch_norm")?, settings.activation()?);
-        let takes_greatest = settings.word("pooling")? == "max";
+        let pooling = if settings.word("pooling")? == "max" { Pooling::Max } else { Pooling::Mean };
         let mut block = |out: usize| {
             let convolution =
                 Conv2dConfig::new([channels, out], kernel).with_padding(PaddingConfig2d::Same);
@@ -109,7 +108,7 @@ impl Architecture for Cnn {
                 convolution: convolution.with_bias(!has_norm).init(device),
                 norm: has_norm.then(|| BatchNormConfig::new(out).init(device)),
                 activation,
-                takes_greatest,
+                pooling,
             }
         };
         let blocks = settings.counts("channels")?.into_iter().map(&mut block).collect();
@@ -139,24 +138,16 @@ fn halved(length: usize) -> usize {
 }
 
 impl Block {
-    /// `[channels, examples, height, width]`.
+    /// Channels-last. The activation follows the pooling, which leaves it a quarter of the values.
     fn forward(&self, images: Tensor<4>) -> Tensor<4> {
-        let then = match self.norm {
-            None if self.takes_greatest => Then::Greatest,
-            _ => Then::Nothing,
-        };
-        // Before the rest, which then has a quarter to do.
-        let mut images = image_ops::convolve(&self.convolution, images, then);
+        if self.norm.is_none() && self.pooling == Pooling::Max {
+            return convolve(&self.convolution, images, true, Some(self.activation));
+        }
+        let mut images = convolve(&self.convolution, images, false, None);
         if let Some(norm) = &self.norm {
-            images = image_ops::normalize(norm, images);
+            images = batch_norm(norm, images, None, false);
         }
-        if !self.takes_greatest {
-            let [_, _, height, width] = images.dims();
-            images = AvgPool2dConfig::new([height.min(2), width.min(2)]).init().forward(images);
-        } else if then == Then::Nothing {
-            images = image_ops::greatest(images);
-        }
-        self.activation.forward(image_ops::add_bias(&self.convolution, images))
+        self.activation.forward(pool(images, self.pooling))
     }
 }
 
@@ -164,7 +155,7 @@ impl Network for Convolutional {
     fn forward(&self, mut batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let images = self.augmentation.take_from(&mut batch, mode);
         let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
-        self.head.join(images.swap_dims(0, 1).flatten(1, 3), batch, mode)
+        self.head.join(channels_first(images).flatten(1, 3), batch, mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {

@@ -2,6 +2,7 @@
 //! between them, over all inputs side by side. Without hidden layers it is linear or logistic
 //! regression.
 
+use crate::kernels::dense::dense;
 use crate::settings::Settings;
 use crate::{Activation, Architecture, Batch, Initial, InputLayer, Mode, Network, UnitError};
 use burn::module::Module;
@@ -108,7 +109,7 @@ impl Perceptron {
     pub(crate) fn initial_below(&self, path: &str, shape: &[usize], built: bool) -> Initial {
         match path.strip_prefix("head.") {
             Some(path) => self.initial(path, shape, built),
-            None => Initial::usual(path, shape, built),
+            None => Initial::built_in(path, shape, built),
         }
     }
 
@@ -116,10 +117,10 @@ impl Perceptron {
     pub(crate) fn answer(&self, mut values: Tensor<2>, mode: &mut Mode) -> Tensor<2> {
         let Some((last, hidden)) = self.layers.split_last() else { return values };
         for layer in hidden {
-            values = self.activation.forward(layer.forward(values));
+            values = dense(layer, values, Some(self.activation));
             values = mode.dropout(values, self.dropout);
         }
-        last.forward(values)
+        dense(last, values, None)
     }
 }
 
@@ -137,14 +138,11 @@ impl Network for Perceptron {
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
-        let last = format!("layers.{}.weight", self.layers.len() - 1);
         match shape {
-            [inputs, outputs]
-                if path == last || path.starts_with("layers.") && self.activation.saturates() =>
-            {
+            [inputs, outputs] if path.starts_with("layers.") && self.activation.saturates() => {
                 Initial::glorot(*inputs, *outputs)
             }
-            _ => Initial::usual(path, shape, built),
+            _ => Initial::built_in(path, shape, built),
         }
     }
 }

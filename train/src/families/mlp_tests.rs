@@ -44,8 +44,8 @@ fn first_weights_follow_the_activation() {
         let network = Mlp.build(&config(&[5], activation), &problem, &Device::flex()).unwrap();
         network.initial(path, &[7, 5], false)
     };
-    assert_eq!(initial("relu", "layers.0.weight"), Initial::he(7));
-    assert_eq!(initial("relu", "layers.1.weight"), Initial::glorot(7, 5));
+    assert_eq!(initial("relu", "layers.0.weight"), Initial::small(7));
+    assert_eq!(initial("relu", "layers.1.weight"), Initial::small(7));
     assert_eq!(initial("tanh", "layers.0.weight"), Initial::glorot(7, 5));
 }
 

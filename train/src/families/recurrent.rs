@@ -3,11 +3,11 @@
 
 use crate::families::mlp::Perceptron;
 use crate::families::sequence::{self, steps_of};
+use crate::kernels::recurrence::Cell;
 use crate::settings::Settings;
 use crate::{Architecture, Batch, Initial, InputLayer, Mode, Network, UnitError};
 use burn::module::Module;
 use burn::nn::{Linear, LinearConfig};
-use burn::tensor::activation::{sigmoid, tanh};
 use burn::tensor::{Device, Tensor};
 use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::value::Config;
@@ -40,26 +40,6 @@ pub(crate) struct Memory {
     recurrent: Linear,
     #[module(skip)]
     cell: Cell,
-}
-
-/// How memory is kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Cell {
-    /// Cho et al., Learning Phrase Representations using RNN Encoder-Decoder (EMNLP 2014), section
-    /// 2.3; the gate of the reset is applied after the product, which is one product less.
-    Gru,
-    /// Hochreiter and Schmidhuber, Long Short-Term Memory (1997), with the gate of Gers et al.,
-    /// Learning to Forget (2000), which is open at first.
-    Lstm,
-}
-
-impl Cell {
-    fn gates(self) -> usize {
-        match self {
-            Self::Gru => 3,
-            Self::Lstm => 4,
-        }
-    }
 }
 
 impl Architecture for Recurrent {
@@ -111,59 +91,18 @@ impl Architecture for Recurrent {
     }
 }
 
-impl Memory {
-    /// What is remembered after each step.
-    fn forward(&self, steps: Vec<Tensor<2>>) -> Vec<Tensor<2>> {
-        let Some(first) = steps.first() else { return steps };
-        let [units, _] = self.recurrent.weight.dims();
-        let empty = Tensor::zeros([first.dims()[0], units], &first.device());
-        let mut kept = [empty.clone(), empty];
-        let read = |step| {
-            kept = self.read(step, kept.clone());
-            kept[0].clone()
-        };
-        steps.into_iter().map(read).collect()
-    }
-
-    /// What is remembered after one more step: what the layer tells, and what an LSTM keeps to itself.
-    fn read(&self, step: Tensor<2>, [told, kept]: [Tensor<2>; 2]) -> [Tensor<2>; 2] {
-        let input = self.input.forward(step);
-        let recurrent = self.recurrent.forward(told.clone());
-        let units = told.dims()[1];
-        let part = |of: &Tensor<2>, at: usize, parts: usize| {
-            of.clone().narrow(1, at * units, parts * units)
-        };
-        match self.cell {
-            Cell::Gru => {
-                let gates = sigmoid(part(&input, 0, 2) + part(&recurrent, 0, 2));
-                let new = tanh(part(&input, 2, 1) + part(&gates, 0, 1) * part(&recurrent, 2, 1));
-                let told = new.clone() + part(&gates, 1, 1) * (told - new);
-                [told, kept]
-            }
-            Cell::Lstm => {
-                let sum = input + recurrent;
-                let (enter, leave) = (sigmoid(part(&sum, 0, 1)), sigmoid(part(&sum, 1, 1)));
-                // Open at first: what is to be forgotten is learnt.
-                let keep = sigmoid(part(&sum, 2, 1) + 1.0);
-                let kept = keep * kept + enter * tanh(part(&sum, 3, 1));
-                [leave * tanh(kept.clone()), kept]
-            }
-        }
-    }
-}
-
 impl Network for Reader {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
-        let step = |at| self.inputs.forward(batch.step(at, self.steps), mode);
-        let mut steps: Vec<Tensor<2>> = (0..self.steps).map(step).collect();
-        for (at, layer) in self.layers.iter().enumerate() {
+        let each = self.inputs.forward(batch.unfolded(self.steps), mode);
+        let [all, width] = each.dims();
+        let mut sequence = each.reshape([all / self.steps, self.steps, width]).swap_dims(0, 1);
+        for (at, Memory { input, recurrent, cell }) in self.layers.iter().enumerate() {
             if at > 0 {
-                let between = |step| mode.dropout(step, self.dropout);
-                steps = steps.into_iter().map(between).collect();
+                sequence = mode.dropout(sequence, self.dropout);
             }
-            steps = layer.forward(steps);
+            sequence = cell.run([input, recurrent], sequence);
         }
-        let last = steps.pop().expect("a sequence has steps");
+        let last = sequence.narrow(0, self.steps - 1, 1).flatten(0, 1);
         self.head.answer(mode.dropout(last, self.dropout), mode)
     }
 

@@ -5,14 +5,13 @@
 
 use crate::families::cnn::image_of;
 use crate::families::mlp::Perceptron;
-use crate::kernels::image_ops::{self, Then};
+use crate::kernels::images::{batch_norm, convolve};
 use crate::settings::Settings;
 use crate::units::augmentation::Augmentation;
 use crate::{Architecture, Batch, Initial, Mlp, Mode, Network, UnitError};
 use burn::module::Module;
 use burn::nn::conv::{Conv2d, Conv2dConfig};
 use burn::nn::{BatchNorm, BatchNormConfig, PaddingConfig2d};
-use burn::tensor::activation::relu;
 use burn::tensor::{Device, Tensor};
 use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::space::Domain;
@@ -124,9 +123,9 @@ impl Convolution {
         Self { convolution: convolution.init(device), norm: norm.init(device) }
     }
 
-    fn forward(&self, image: Tensor<4>) -> Tensor<4> {
-        let image = image_ops::convolve(&self.convolution, image, Then::Nothing);
-        image_ops::normalize(&self.norm, image)
+    /// Channels-last. Adds `residual` before the ReLU, if there is one.
+    fn forward(&self, image: Tensor<4>, residual: Option<Tensor<4>>, relu: bool) -> Tensor<4> {
+        batch_norm(&self.norm, convolve(&self.convolution, image, false, None), residual, relu)
     }
 }
 
@@ -142,27 +141,35 @@ impl Block {
     }
 
     fn forward(&self, image: Tensor<4>) -> Tensor<4> {
-        let added = self.second.forward(relu(self.first.forward(image.clone())));
+        let hidden = self.first.forward(image.clone(), None, true);
         let kept = match &self.shortcut {
-            Some(shortcut) => shortcut.forward(image),
+            Some(shortcut) => shortcut.forward(image, None, false),
             None => image,
         };
-        relu(kept + added)
+        self.second.forward(hidden, Some(kept), true)
     }
 }
 
 impl Network for Residual {
     fn forward(&self, mut batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let images = self.augmentation.take_from(&mut batch, mode);
-        let images = relu(self.entry.forward(images));
+        let images = self.entry.forward(images, None, true);
         let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
-        let [channels, examples, _, _] = images.dims();
-        let means = images.flatten::<3>(2, 3).mean_dim(2).reshape([channels, examples]);
-        self.head.join(means.swap_dims(0, 1), batch, mode)
+        self.head.join(images.flatten::<3>(1, 2).mean_dim(1).flatten(1, 2), batch, mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
-        self.head.initial_below(path, shape, built)
+        let last = format!("head.layers.{}.weight", self.head.layers.len() - 1);
+        match shape {
+            // Averages over an image vary little, and a head with small weights learns slowly from them.
+            [inputs, outputs] if path == last => Initial::glorot(*inputs, *outputs),
+            [inputs, _]
+                if path.starts_with("head.layers.") && !self.head.activation.saturates() =>
+            {
+                Initial::he(*inputs)
+            }
+            _ => self.head.initial_below(path, shape, built),
+        }
     }
 }
 

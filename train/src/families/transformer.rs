@@ -7,10 +7,13 @@
 
 use crate::families::mlp::Perceptron;
 use crate::families::sequence::{self, steps_of};
+use crate::kernels::attention::self_attention;
+use crate::kernels::dense::dense;
+use crate::kernels::layer_norm::layer_norm;
 use crate::settings::Settings;
 use crate::{Activation, Architecture, Batch, Initial, InputLayer, Mode, Network, UnitError};
 use burn::module::Module;
-use burn::nn::attention::{MhaInput, MultiHeadAttention, MultiHeadAttentionConfig};
+use burn::nn::attention::{MultiHeadAttention, MultiHeadAttentionConfig};
 use burn::nn::{Embedding, EmbeddingConfig, LayerNorm, LayerNormConfig, Linear, LinearConfig};
 use burn::tensor::{Device, Tensor};
 use wallaby_core::parameter::{Accepts, Parameter};
@@ -120,10 +123,10 @@ impl Architecture for Transformer {
 
 impl Block {
     fn forward(&self, steps: Tensor<3>, dropout: f64, mode: &mut Mode) -> Tensor<3> {
-        let seen = self.look.forward(MhaInput::self_attn(self.before_look.forward(steps.clone())));
-        let steps = steps + mode.dropout(seen.context, dropout);
-        let thought = self.wide.forward(self.before_thought.forward(steps.clone()));
-        let thought = self.narrow.forward(self.activation.forward(thought));
+        let seen = self_attention(&self.look, layer_norm(&self.before_look, steps.clone()));
+        let steps = steps + mode.dropout(seen, dropout);
+        let thought = layer_norm(&self.before_thought, steps.clone());
+        let thought = dense(&self.narrow, dense(&self.wide, thought, Some(self.activation)), None);
         steps + mode.dropout(thought, dropout)
     }
 }
@@ -132,19 +135,20 @@ impl Network for Encoder {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let places = self.places.weight.val();
         let [steps, units] = places.dims();
-        let each = self.entry.forward(self.inputs.forward(batch.unfolded(steps), mode));
+        let each = dense(&self.entry, self.inputs.forward(batch.unfolded(steps), mode), None);
         let rows = each.dims()[0] / steps;
         let mut values = each.reshape([rows, steps, units]) + places.unsqueeze();
         for block in &self.blocks {
             values = block.forward(values, self.dropout, mode);
         }
-        let mean = self.norm.forward(values).mean_dim(1).reshape([rows, units]);
+        let mean = layer_norm(&self.norm, values).mean_dim(1).reshape([rows, units]);
         self.head.answer(mean, mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
         match shape {
-            [_, _] if path == "places.weight" => Initial::Normal { deviation: 0.02 },
+            // As large as the inputs: the mean over steps cannot tell their order otherwise.
+            [_, _] if path == "places.weight" => Initial::Normal { deviation: 1.0 },
             [inputs, outputs] if path.contains(".look.") => Initial::glorot(*inputs, *outputs),
             _ => self.head.initial_below(path, shape, built),
         }

@@ -2,29 +2,36 @@
 //! those before it leave wrong. They learn best from all rows at once: a study of them has one
 //! partition unless it says otherwise.
 //!
-//! A state is the model of the crate `hessboost`, sealed by a digest. Continuing a model grows the same
-//! trees as never having stopped.
+//! Each unit fits a model of the crate `hessboost` to the margins of the units before it.
 
+mod ensemble;
+mod recording;
+mod rows;
 mod xgboost;
 
 use crate::checkpoint::CheckpointError;
 use crate::family::{Family, Metrics, Trained, Unit};
 use crate::optimization::loss::{self, Criterion};
 use crate::settings::Settings;
-use crate::units::partition_check::{check, check_categories, check_inputs};
+use crate::units::partition_check::{check, check_inputs};
 use crate::units::{inference, metrics};
 use crate::{DeviceKind, UnitError};
+use ensemble::Segment;
 use hessboost::config::TrainingParams;
-use hessboost::data::{DMatrix, FeatureType};
 use hessboost::error::HessboostError;
-use hessboost::model::{BoostedModel, Iterations, ModelFormat};
+use hessboost::model::ModelFormat;
 use hessboost::objective::{Multiclass, Objective, RegLoss};
 use hessboost::training::Trainer;
+use rayon::{ThreadPool, ThreadPoolBuilder};
+use recording::Recording;
+use rows::{FEATURE_BYTES, Rows};
+use std::cell::OnceCell;
 use std::ops::ControlFlow;
+use std::sync::{Arc, OnceLock};
 use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::space::{Domain, Scale};
 use wallaby_core::value::Config;
-use wallaby_data::{Inputs, PartitionRows, Problem, Target, Task};
+use wallaby_data::{PartitionRows, Problem, Target, Task};
 
 const ROUNDS: &str =
     "Boosting rounds per epoch; a round adds one tree, or one per class if multiclass.";
@@ -35,9 +42,6 @@ const COLUMN_SHARE: &str = "Fraction of features sampled per tree (XGBoost's `co
 const LEAF_WEIGHT: &str =
     "Minimum Hessian sum in a leaf, or rows for regression (XGBoost's `min_child_weight`).";
 const LEAF_PENALTY: &str = "L2 regularisation of leaf values (XGBoost's `lambda`).";
-
-/// Begins every state.
-const MAGIC: &[u8] = b"wallaby trees 1\n";
 
 /// The family `trees`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -97,42 +101,15 @@ impl Family for Trees {
         rows: u64,
     ) -> Result<u64, UnitError> {
         Settings(config).check(&self.parameters())?;
-        // The features as numbers and as the bins that they fall into; of each output its sum and
-        // both gradients.
-        let features = 8 * inference::example_values(&problem.inputs) as u64;
+        // Each output has four copies of its margin, a gradient and a Hessian.
+        let features = FEATURE_BYTES * inference::example_values(&problem.inputs) as u64;
         Ok(rows.saturating_mul(features + 24 * problem.outputs() as u64))
     }
 
     fn train(&self, unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError> {
         check(unit.problem, partition)?;
-        let settings = Settings(unit.config);
-        settings.check(&self.parameters())?;
-        let before = unit.state.map(|state| open(state, unit.problem)).transpose()?;
-        let labels: Vec<f32> = match partition.target() {
-            Target::Classes(classes) => classes.iter().map(|class| *class as f32).collect(),
-            Target::Values(values) => values.clone(),
-        };
-        let rows = matrix(partition, &unit.problem.inputs)?.with_labels(&labels).map_err(broken)?;
-        let params = params(settings, unit)?;
-        let rounds = settings.count("rounds")?;
-        let mut told = Ok(());
-        let mut trainer = Trainer::new(&params, &rows, rounds).on_round(|_| {
-            told = unit.progress.batch_done(rounds);
-            if told.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
-        if let Some(model) = &before {
-            trainer = trainer.init_model(model);
-        }
-        let model = trainer.train().map_err(broken)?.model;
-        told?;
-        let scores = scores(&model, &rows, unit.problem)?;
-        let all: Vec<usize> = (0..partition.rows()).collect();
-        let width = unit.problem.outputs();
-        let loss = Criterion::default().loss(&scores, width, partition.target(), &all).total;
-        let count = partition.rows() as f64;
-        let metrics = [("loss", loss / count), ("rows", count)];
-        let metrics = metrics.map(|(name, value)| (name.to_owned(), value)).into();
-        Ok(Trained { state: seal(&model)?, metrics })
+        Settings(unit.config).check(&self.parameters())?;
+        on_one_thread(|| boost(unit, partition))
     }
 
     fn validate(
@@ -141,7 +118,7 @@ impl Family for Trees {
         partition: &dyn PartitionRows,
     ) -> Result<Metrics, UnitError> {
         check(unit.problem, partition)?;
-        let scores = self.answer(unit, partition)?;
+        let scores = answer(unit, partition)?;
         Ok(metrics::of_outputs(&scores, unit.problem, partition.target()))
     }
 
@@ -151,32 +128,89 @@ impl Family for Trees {
         partition: &dyn PartitionRows,
     ) -> Result<Vec<f32>, UnitError> {
         check_inputs(&unit.problem.inputs, partition)?;
-        let mut answers = self.answer(unit, partition)?;
+        let mut answers = answer(unit, partition)?;
         loss::to_answers(&mut answers, &unit.problem.task);
         Ok(answers)
     }
 }
 
-impl Trees {
-    /// What the model says of each row before it is made a probability; nothing of an untrained one.
-    fn answer(
-        &self,
-        unit: &Unit<'_>,
-        partition: &dyn PartitionRows,
-    ) -> Result<Vec<f32>, UnitError> {
-        let scores = match unit.state {
-            None => vec![0.0; partition.rows() * unit.problem.outputs()],
-            Some(state) => {
-                let model = open(state, unit.problem)?;
-                scores(&model, &matrix(partition, &unit.problem.inputs)?, unit.problem)?
-            }
-        };
-        unit.progress.batch_done(1)?;
-        Ok(scores)
+/// Runs `work` in a pool of one thread: `hessboost` would otherwise use all cores, and a slot is one.
+fn on_one_thread<T: Send>(
+    work: impl FnOnce() -> Result<T, UnitError> + Send,
+) -> Result<T, UnitError> {
+    thread_local! {
+        static POOL: OnceCell<ThreadPool> = const { OnceCell::new() };
     }
+    POOL.with(|pool| match pool.get() {
+        Some(pool) => pool.install(work),
+        None => {
+            let new = ThreadPoolBuilder::new().num_threads(1).build().map_err(UnitError::device)?;
+            pool.get_or_init(|| new).install(work)
+        }
+    })
 }
 
-fn params(settings: Settings<'_>, unit: &Unit<'_>) -> Result<TrainingParams, UnitError> {
+fn segments<'a>(unit: &Unit<'a>) -> Result<Vec<Segment<'a>>, CheckpointError> {
+    unit.state.map_or(Ok(Vec::new()), ensemble::read)
+}
+
+fn boost(unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError> {
+    let mut segments = segments(unit)?;
+    let rows = Rows::of(unit, partition)?;
+    let before = rows.margins(&segments)?;
+    let labels: Vec<f32> = match partition.target() {
+        Target::Classes(classes) => classes.iter().map(|class| *class as f32).collect(),
+        Target::Values(values) => values.clone(),
+    };
+    let before = before.as_ref().map(|it| it.values.as_slice());
+    let labelled = rows.with(before)?.with_labels(&labels).map_err(broken)?;
+    let rounds = Settings(unit.config).count("rounds")?;
+    let mut params = params(unit, segments.len())?;
+    let loss = params.loss(1).map_err(broken)?;
+    let recording = Arc::new(Recording { loss, round: rounds - 1, margins: OnceLock::new() });
+    // The first segment has the objective and the intercept of the whole ensemble.
+    if before.is_some() {
+        params.objective = Objective::Custom(Arc::clone(&recording) as _);
+    }
+    let mut told = Ok(());
+    let trainer = Trainer::new(&params, &labelled, rounds).on_round(|_| {
+        told = unit.progress.batch_done(rounds);
+        if told.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    let model = trainer.train().map_err(broken)?.model;
+    told?;
+    drop(labelled);
+    let encoded = model.encode(ModelFormat::Binary).map_err(broken)?;
+    let segment = Segment::after(&segments, &encoded);
+    segments.push(segment);
+    let margins = match recording.margins.get() {
+        Some(before) => rows.add(Some(before), &model, recording.round, segment.prefix)?,
+        None => rows.add(before, &model, 0, segment.prefix)?,
+    };
+    let scores = scores(&margins.values, unit.problem);
+    let all: Vec<usize> = (0..partition.rows()).collect();
+    let width = unit.problem.outputs();
+    let loss = Criterion::default().loss(&scores, width, partition.target(), &all).total;
+    let count = partition.rows() as f64;
+    let metrics = [("loss", loss / count), ("rows", count)];
+    let metrics = metrics.map(|(name, value)| (name.to_owned(), value)).into();
+    Ok(Trained { state: ensemble::write(&segments)?, metrics })
+}
+
+/// The logits or values of each row; zeros for an untrained model.
+fn answer(unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Vec<f32>, UnitError> {
+    let segments = segments(unit)?;
+    let margins = on_one_thread(|| Rows::of(unit, partition)?.margins(&segments))?;
+    unit.progress.batch_done(1)?;
+    Ok(match margins {
+        Some(margins) => scores(&margins.values, unit.problem),
+        None => vec![0.0; partition.rows() * unit.problem.outputs()],
+    })
+}
+
+/// The settings of the segment with this index.
+fn params(unit: &Unit<'_>, segment: usize) -> Result<TrainingParams, UnitError> {
+    let settings = Settings(unit.config);
     let objective = match &unit.problem.task {
         Task::Regression | Task::Own => Objective::SquaredError(RegLoss::default()),
         Task::Classification { labels } if labels.len() <= 2 => {
@@ -194,106 +228,28 @@ fn params(settings: Settings<'_>, unit: &Unit<'_>) -> Result<TrainingParams, Uni
         .colsample_bytree(settings.number("column_share")?)
         .min_child_weight(settings.number("leaf_weight")?)
         .lambda(settings.number("leaf_penalty")?)
-        // A slot is one thread. Rounds are numbered on, so the seed is that of the whole trial.
-        .nthread(1)
-        .seed(unit.trial_seed.child("trees").to_u64());
+        .seed(unit.trial_seed.child("trees").child(&segment.to_string()).to_u64());
     params.build().map_err(broken)
 }
 
-/// All inputs of an example side by side: numbers, then categories, then pixels.
-fn matrix(partition: &dyn PartitionRows, inputs: &Inputs) -> Result<DMatrix, UnitError> {
-    let (width, steps, rows) = (partition.width(), partition.steps(), partition.rows());
-    let [numbers, categories, pixels] =
-        [width.numbers, width.categories, width.pixels].map(|each| each * steps);
-    let (all, columns): (Vec<usize>, _) = ((0..rows).collect(), numbers + categories + pixels);
-    let mut features = vec![0.0; rows * columns];
-    if numbers > 0 {
-        let mut gathered = Vec::with_capacity(rows * numbers);
-        partition.numbers(&all, &mut |some| gathered.extend_from_slice(some))?;
-        put(&gathered, numbers, &mut features, columns, 0, |number| number);
-    }
-    if categories > 0 {
-        let mut gathered = Vec::with_capacity(rows * categories);
-        partition.categories(&all, &mut |some| gathered.extend_from_slice(some))?;
-        check_categories(inputs, &gathered)?;
-        put(&gathered, categories, &mut features, columns, numbers, |class| class as f32);
-    }
-    if pixels > 0 {
-        let mut gathered = Vec::with_capacity(rows * pixels);
-        partition.pixels(&all, &mut |some| gathered.extend_from_slice(some))?;
-        put(&gathered, pixels, &mut features, columns, numbers + categories, f32::from);
-    }
-    let kind = |at| match (numbers..numbers + categories).contains(&at) {
-        true => FeatureType::Categorical,
-        false => FeatureType::Numerical,
-    };
-    let kinds: Vec<FeatureType> = (0..columns).map(kind).collect();
-    let matrix = DMatrix::from_dense_vec(features, rows, columns).map_err(broken)?;
-    matrix.with_feature_types(&kinds).map_err(broken)
-}
-
-/// Puts `width` values of each row into the columns from `start` on.
-fn put<T: Copy>(
-    values: &[T],
-    width: usize,
-    features: &mut [f32],
-    columns: usize,
-    start: usize,
-    number: impl Fn(T) -> f32,
-) {
-    for (row, values) in features.chunks_exact_mut(columns).zip(values.chunks_exact(width)) {
-        row[start..].iter_mut().zip(values).for_each(|(feature, value)| *feature = number(*value));
-    }
-}
-
 /// A score for each class, or a value, of each row.
-fn scores(model: &BoostedModel, rows: &DMatrix, problem: &Problem) -> Result<Vec<f32>, UnitError> {
-    let margins = model.predict_margin(rows, Iterations::Best).map_err(broken)?.into_vec();
-    Ok(match (&problem.task, problem.outputs()) {
-        (Task::Regression, _) | (_, 3..) => margins,
+fn scores(margins: &[f32], problem: &Problem) -> Vec<f32> {
+    match (&problem.task, problem.outputs()) {
+        (Task::Regression, _) | (_, 3..) => margins.to_vec(),
         // The model says how much more likely the second class is.
-        (_, 2) => margins.into_iter().flat_map(|margin| [0.0, margin]).collect(),
+        (_, 2) => margins.iter().flat_map(|margin| [0.0, *margin]).collect(),
         _ => vec![0.0; margins.len()],
-    })
-}
-
-fn seal(model: &BoostedModel) -> Result<Vec<u8>, UnitError> {
-    let model = model.encode(ModelFormat::Binary).map_err(broken)?;
-    Ok([MAGIC, blake3::hash(&model).as_bytes(), &model].concat())
-}
-
-fn open(state: &[u8], problem: &Problem) -> Result<BoostedModel, CheckpointError> {
-    let model = read(state)?;
-    let columns = inference::example_values(&problem.inputs);
-    let outputs = if problem.outputs() < 3 { 1 } else { problem.outputs() };
-    for (kind, found, expected) in
-        [("columns", model.n_features(), columns), ("outputs", model.n_outputs(), outputs)]
-    {
-        if found != expected {
-            let (found, expected) = (found.to_string(), expected.to_string());
-            return Err(CheckpointError::Mismatch { kind, found, expected });
-        }
     }
-    Ok(model)
-}
-
-fn read(state: &[u8]) -> Result<BoostedModel, CheckpointError> {
-    let sealed = state.strip_prefix(MAGIC).and_then(|rest| rest.split_at_checked(32));
-    let (digest, model) = sealed.ok_or(CheckpointError::Damaged)?;
-    if blake3::hash(model).as_bytes() != digest {
-        return Err(CheckpointError::Damaged);
-    }
-    let unreadable = |error: HessboostError| CheckpointError::Unreadable(error.to_string());
-    BoostedModel::decode(model, ModelFormat::Binary).map_err(unreadable)
 }
 
 /// The model of a state of this family as XGBoost writes it; `None` for any other state.
 pub(crate) fn for_xgboost(state: &[u8]) -> Option<Result<Vec<u8>, CheckpointError>> {
     let unwritable = |error: HessboostError| CheckpointError::Unwritable(error.to_string());
-    let export = |model: BoostedModel| {
+    let export = || {
+        let model = ensemble::merged(&ensemble::read(state)?)?;
         xgboost::in_order(model.encode(ModelFormat::XgboostJson).map_err(unwritable)?)
     };
-    state.starts_with(MAGIC).then(|| read(state).and_then(export))
+    ensemble::is_ensemble(state).then(export)
 }
 
 fn broken(error: HessboostError) -> UnitError {
@@ -301,31 +257,4 @@ fn broken(error: HessboostError) -> UnitError {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::synthetic;
-    use crate::testing::trained;
-
-    #[test]
-    fn it_learns_classes_values_and_what_a_category_decides() {
-        let (problem, whole) = synthetic::categories(1, 300, 1);
-        let metrics = trained(&Trees, &[("shrinkage", 0.3.into())], &problem, &whole, 2);
-        assert_eq!(metrics["accuracy"], 1.0, "{metrics:?}");
-        let (problem, whole) = synthetic::regression(1, 300, 4);
-        let metrics = trained(&Trees, &[], &problem, &whole, 5);
-        assert!(metrics["r2"] > 0.95, "{metrics:?}");
-        let (problem, whole) = synthetic::classification(1, 300, 4, 2);
-        let metrics = trained(&Trees, &[], &problem, &whole, 2);
-        assert!(metrics["auc"] > 0.99, "{metrics:?}");
-    }
-
-    #[test]
-    fn rounds_in_two_units_are_those_of_one() {
-        let (problem, whole) = synthetic::regression(1, 200, 4);
-        let loss = |rounds: i64, units| {
-            let given = [("rounds", rounds.into()), ("row_share", 0.5.into())];
-            trained(&Trees, &given, &problem, &whole, units)["loss"]
-        };
-        assert_eq!(loss(10, 2), loss(20, 1));
-    }
-}
+mod tests;

@@ -27,9 +27,31 @@ pub(crate) fn exp(x: f32) -> f32 {
     (series * r * r + r + 1.0) * power * least
 }
 
+/// The logistic function. It saturates at e⁻⁴⁰, so that products of gates do not become subnormal.
+#[inline(always)]
+pub(crate) fn sigmoid(x: f32) -> f32 {
+    1.0 / (1.0 + exp(if x < -40.0 { 40.0 } else { -x }))
+}
+
+/// The hyperbolic tangent, with an absolute error below 3e-7.
+#[inline(always)]
+pub(crate) fn tanh(x: f32) -> f32 {
+    2.0 * sigmoid(2.0 * x) - 1.0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn gates_are_accurate_and_keep_a_nan() {
+        for x in (-10_000..=10_000).map(|at| at as f32 * 0.01).chain([f32::MAX, f32::MIN]) {
+            assert!((f64::from(tanh(x)) - libm::tanh(x.into())).abs() < 3e-7, "{x}");
+            let expected = 1.0 / (1.0 + libm::exp(-f64::from(x)));
+            assert!((f64::from(sigmoid(x)) - expected).abs() < 2e-7, "{x}");
+        }
+        assert!(tanh(f32::NAN).is_nan() && sigmoid(f32::NAN).is_nan());
+    }
 
     #[test]
     fn it_is_the_exponential_function() {

@@ -3,6 +3,7 @@
 
 use crate::families::mlp::Perceptron;
 use crate::kernels::product::{Matrix, multiply};
+use crate::kernels::vector::column_sums;
 use crate::networks::batch::Gathered;
 use crate::networks::weights::{self, Tensors};
 use crate::optimization::optimizer::{Changing, Optimizer};
@@ -22,6 +23,8 @@ struct Layer {
     /// `[inputs, outputs]`.
     weight: Vec<f32>,
     bias: Vec<f32>,
+    /// Overwritten in each step.
+    of_weight: Vec<f32>,
 }
 
 /// The rows of all categories, one after the other.
@@ -72,14 +75,14 @@ impl Layers {
     pub(crate) fn of(network: &Perceptron) -> Result<Self, UnitError> {
         let mut weights = weights::read(network)?;
         let mut take = |path: &str| {
-            let reason = || UnitError::device(format!("a perceptron without {path}"));
+            let reason = || UnitError::device(format!("an MLP without {path}"));
             weights.remove(path).ok_or_else(reason)
         };
         let layer = |at| {
             let paths = ["weight", "bias"].map(|name| format!("layers.{at}.{name}"));
             let numbers = |data: TensorData| data.try_into_vec().map_err(UnitError::device);
             let (weight, bias) = (numbers(take(&paths[0])?)?, numbers(take(&paths[1])?)?);
-            Ok::<_, UnitError>(Layer { paths, weight, bias })
+            Ok::<_, UnitError>(Layer { paths, of_weight: vec![0.0; weight.len()], weight, bias })
         };
         let layers = (0..network.layers.len()).map(layer).collect::<Result<_, _>>()?;
         let embedding = weights.remove(EMBEDDING).map(|table| {
@@ -95,7 +98,7 @@ impl Layers {
     /// The parameters of the network by path.
     pub(crate) fn into_weights(self) -> Tensors {
         let mut weights = Tensors::new();
-        for Layer { paths: [weight_path, bias_path], weight, bias } in self.layers {
+        for Layer { paths: [weight_path, bias_path], weight, bias, .. } in self.layers {
             let (inputs, outputs) = (weight.len() / bias.len(), bias.len());
             weights.insert(weight_path, TensorData::new(weight, [inputs, outputs]));
             weights.insert(bias_path, TensorData::new(bias, [outputs]));
@@ -146,16 +149,12 @@ impl Layers {
         let Passed { rows, mut values, mut slopes, embedded } = passed;
         values.pop();
         let mut gradients = Vec::with_capacity(self.layers.len());
-        for (layer, given) in self.layers.iter().zip(values).rev() {
+        for (layer, given) in self.layers.iter_mut().zip(values).rev() {
             let (inputs, outputs) = (given.len() / rows, layer.bias.len());
-            let (mut of_weight, mut of_bias) = (vec![0.0; inputs * outputs], vec![0.0; outputs]);
             let (turned, by_answer) =
                 (Matrix::new(&given, inputs).turned(), Matrix::new(&slope, outputs));
-            multiply(turned, by_answer, &mut of_weight, outputs, false);
-            for row in slope.chunks_exact(outputs) {
-                of_bias.iter_mut().zip(row).for_each(|(sum, value)| *sum += value);
-            }
-            gradients.push((of_weight, of_bias));
+            multiply(turned, by_answer, &mut layer.of_weight, outputs, false);
+            gradients.push(column_sums(&slope, outputs));
             if let Some(of_activation) = slopes.pop() {
                 let weight = Matrix::new(&layer.weight, outputs).turned();
                 let mut before = vec![0.0; rows * inputs];
@@ -174,10 +173,13 @@ impl Layers {
             embedding.add_slopes(&embedded, &of_inputs);
         }
         let mut changing = Vec::with_capacity(2 * self.layers.len() + 1);
-        for (layer, (of_weight, of_bias)) in self.layers.iter_mut().zip(gradients.iter_mut().rev())
-        {
+        for (layer, of_bias) in self.layers.iter_mut().zip(gradients.iter_mut().rev()) {
             let [path, of_path] = &layer.paths;
-            changing.push(Changing { path, weight: &mut layer.weight, gradient: of_weight });
+            changing.push(Changing {
+                path,
+                weight: &mut layer.weight,
+                gradient: &mut layer.of_weight,
+            });
             changing.push(Changing { path: of_path, weight: &mut layer.bias, gradient: of_bias });
         }
         if let Some(Embedding { rows, slopes, .. }) = &mut self.embedding {

@@ -27,9 +27,14 @@ impl<'a> Matrix<'a> {
         Self { numbers, rows: columns, columns: rows, steps: [column, row] }
     }
 
-    /// How many columns it has.
-    pub(crate) fn columns(&self) -> usize {
-        self.columns
+    /// A contiguous row-major copy.
+    pub(crate) fn to_vec(self) -> Vec<f32> {
+        let mut copy = Vec::with_capacity(self.rows * self.columns);
+        for row in 0..self.rows {
+            let row = self.numbers[row * self.steps[0]..].iter().step_by(self.steps[1]);
+            copy.extend(row.take(self.columns));
+        }
+        copy
     }
 
     /// How many numbers it spans.

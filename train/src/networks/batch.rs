@@ -270,7 +270,7 @@ mod tests {
         assert_eq!(gather(&inputs), Ok(()));
         inputs.categories[0].classes = 8;
         let error = gather(&inputs).unwrap_err().to_string();
-        assert_eq!(error, "the partition has class 8 of c, expected 0 to below 8");
+        assert_eq!(error, "the partition has category 8 in c, expected 0 to below 8");
     }
 
     #[test]

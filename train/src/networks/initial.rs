@@ -48,11 +48,26 @@ impl Initial {
         Self::Uniform { bound: (6.0 / (inputs + outputs).max(1) as f64).sqrt() as f32 }
     }
 
+    /// Uniform with variance 1 / (3 × inputs), the scale of PyTorch's layers. With Adam, shallow networks
+    /// learn faster from it than from [`Initial::he`].
+    pub(crate) fn small(inputs: usize) -> Self {
+        Self::Uniform { bound: (1.0 / inputs.max(1) as f64).sqrt() as f32 }
+    }
+
     /// The rule for networks that state none: parameters that the module was `built` with and
     /// the constants of normalisation layers stay; vectors start at zero; the table of a field
     /// `embedding` starts with small normal draws; other matrices `[inputs, outputs]` and
     /// convolution kernels `[outputs, inputs, …]` start by [`Initial::he`].
     pub fn usual(path: &str, shape: &[usize], built: bool) -> Self {
+        Self::by_shape(path, shape, built, Self::he)
+    }
+
+    /// The rule of the built-in networks: as [`Initial::usual`], with [`Initial::small`] weights.
+    pub(crate) fn built_in(path: &str, shape: &[usize], built: bool) -> Self {
+        Self::by_shape(path, shape, built, Self::small)
+    }
+
+    fn by_shape(path: &str, shape: &[usize], built: bool, weights: fn(usize) -> Self) -> Self {
         let name = path.rsplit('.').next().unwrap_or(path);
         if built || CONSTANT_NAMES.contains(&name) {
             return Self::Keep;
@@ -60,8 +75,8 @@ impl Initial {
         match shape {
             [] | [_] => Self::Constant(0.0),
             _ if is_embedding(path) => Self::Normal { deviation: EMBEDDING_DEVIATION },
-            [inputs, _] => Self::he(*inputs),
-            [_, receptive @ ..] => Self::he(receptive.iter().product()),
+            [inputs, _] => weights(*inputs),
+            [_, receptive @ ..] => weights(receptive.iter().product()),
         }
     }
 

@@ -8,7 +8,7 @@ use crate::optimization::loss;
 use crate::settings::Settings;
 use crate::units::metrics;
 use serde_json::{Value as Json, json};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_data::{Partition, PartitionRows, Problem, Task};
@@ -22,8 +22,8 @@ const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 #[derive(Debug)]
 pub struct Workers {
     name: &'static str,
-    /// Code whose states are known to be whole.
-    whole: Mutex<BTreeSet<(String, String)>>,
+    /// Code whose checkpoints were checked, and whether its models may stay loaded.
+    whole: Mutex<BTreeMap<(String, String), bool>>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -59,29 +59,33 @@ impl Workers {
     ) -> Result<(Metrics, Option<Vec<u8>>), UnitError> {
         let settings = Settings(unit.config);
         let key = (settings.word(self.key())?.to_owned(), settings.word(FOLDER)?.to_owned());
-        let check = what == "train" && unit.state.is_none() && !locked(&self.whole).contains(&key);
-        let rows = match unit.hosting.rows {
-            Some(_) => Vec::new(),
-            None => {
+        let (hosting, stays) = (unit.hosting, locked(&self.whole).get(&key).copied());
+        let input = hosting.checkpoints.as_ref().and_then(|it| it.input());
+        let is_new = unit.state.is_none() && input.is_none();
+        let check = what == "train" && stays.is_none() && (is_new || hosting.dataset.is_some());
+        let rows = match hosting.rows.is_some() || hosting.shards.is_some() {
+            true => Vec::new(),
+            false => {
                 gathered(partition)?.to_bytes(unit.problem.inputs.image.map(|image| image.size))
             }
         };
         let order = Order {
             kind: self.key(),
             action: what,
-            data: described(unit.problem),
+            data: described_with(unit.problem, hosting.dataset.as_ref()),
             unit_seed: unit.unit_seed,
             state: unit.state,
             rows: &rows,
             check,
+            stays: stays.unwrap_or(false),
             // The heartbeat notices a stop.
             progress: &|done, all| drop(unit.progress.is_at(done, all)),
         };
         let done = with_job(unit, |job| worker::run(job, &order))?;
         if check {
-            locked(&self.whole).insert(key);
+            locked(&self.whole).insert(key, done.stays);
         }
-        Ok(done)
+        Ok((done.metrics, done.written))
     }
 
     /// A score for each class, or a value, of each row.
@@ -93,12 +97,17 @@ impl Workers {
         let rows = partition.rows();
         let (metrics, scores) = self.work("scores", unit, partition)?;
         let Some(scores) = scores else { return Ok((metrics, Vec::new())) };
+        if unit.problem.task == Task::Own {
+            let reason =
+                "returned scores without a single target, expected its own metrics".to_owned();
+            return Err(UnitError::BadNetwork { family: self.name, reason });
+        }
         let (numbers, _) = scores.as_chunks::<4>();
         let expected = rows * unit.problem.outputs();
         if scores.len() != 4 * expected {
             let (found, outputs) = (scores.len() / 4, unit.problem.outputs());
             let reason =
-                format!("gives {found} scores, expected {outputs} for each of {rows} rows");
+                format!("returned {found} scores, expected {outputs} for each of {rows} rows");
             return Err(UnitError::BadNetwork { family: self.name, reason });
         }
         Ok((metrics, numbers.iter().map(|bytes| f32::from_le_bytes(*bytes)).collect()))
@@ -145,7 +154,11 @@ impl Family for Workers {
             return Err(UnitError::BadNetwork { family: self.name, reason });
         };
         if metrics.contains_key("loss") {
-            metrics.insert("rows".to_owned(), partition.rows() as f64);
+            // Only the code knows how many rows its own files have.
+            let reported = || metrics.get("samples").copied().filter(|it| *it > 0.0).unwrap_or(1.0);
+            let rows =
+                Some(partition.rows() as f64).filter(|it| *it > 0.0).unwrap_or_else(reported);
+            metrics.insert("rows".to_owned(), rows);
         }
         Ok(Trained { state, metrics })
     }
@@ -198,6 +211,15 @@ fn gathered(rows: &dyn PartitionRows) -> Result<Partition, UnitError> {
     let starts = all.iter().filter(|_| steps > 1).map(|row| (row * steps) as i32).collect();
     let target = rows.target().clone();
     Ok(Partition { width, steps, starts, numbers, categories, pixels, target })
+}
+
+/// [`described`], with the fields of [`Hosting::dataset`](super::Hosting::dataset).
+pub fn described_with(problem: &Problem, dataset: Option<&Json>) -> Json {
+    let mut all = described(problem);
+    for (name, value) in dataset.and_then(Json::as_object).into_iter().flatten() {
+        all[name] = value.clone();
+    }
+    all
 }
 
 /// What the data asks of a model.

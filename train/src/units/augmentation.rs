@@ -1,5 +1,6 @@
 //! Changes of images that leave them what they are, made anew each time that a network trains on them.
 
+use crate::kernels::images::channels_last;
 use crate::settings::Settings;
 use crate::{Batch, Mode, UnitError};
 use burn::tensor::{Tensor, TensorData};
@@ -29,10 +30,10 @@ impl Augmentation {
         Ok(Self { shift: settings.count("shift")? as u32, mirror: settings.flag("mirror")? })
     }
 
-    /// Takes the images out of a batch: `[channels, examples, height, width]`, changed if `mode` trains.
+    /// Takes the images out of a batch: `[examples, height, width, channels]`, changed if `mode` trains.
     pub(crate) fn take_from(self, batch: &mut Batch, mode: &mut Mode) -> Tensor<4> {
         let images = batch.image.take().expect("the network was built for images");
-        self.apply(images, mode).swap_dims(0, 1)
+        channels_last(self.apply(images, mode))
     }
 
     /// `[examples, channels, height, width]`, changed if `mode` trains.

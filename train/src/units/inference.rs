@@ -63,7 +63,7 @@ pub(crate) fn check_shape(
     if output.dims() == shape {
         return Ok(());
     }
-    let reason = format!("answers {:?}, expected {shape:?} (rows, outputs)", output.dims());
+    let reason = format!("returns shape {:?}, expected {shape:?} (rows, outputs)", output.dims());
     Err(UnitError::BadNetwork { family, reason })
 }
 

@@ -18,8 +18,10 @@ pub(crate) fn check(problem: &Problem, partition: &dyn PartitionRows) -> Result<
                 None => Ok(()),
             }
         }
-        (Task::Regression, Target::Classes(_)) => bad("has classes, expected values".to_owned()),
-        (_, Target::Values(_)) => bad("has values, expected classes".to_owned()),
+        (Task::Regression, Target::Classes(_)) => {
+            bad("has class labels, expected regression targets".to_owned())
+        }
+        (_, Target::Values(_)) => bad("has regression targets, expected class labels".to_owned()),
     }
 }
 
@@ -30,10 +32,10 @@ pub(crate) fn check_inputs(
 ) -> Result<(), UnitError> {
     let (width, expected) = (partition.width(), inputs.width());
     if expected == Width::default() {
-        return bad("is of a problem without inputs, expected at least one".to_owned());
+        return bad("belongs to a problem without features, expected at least one".to_owned());
     }
     if width != expected {
-        return bad(format!("has {} a step, expected {}", describe(width), describe(expected)));
+        return bad(format!("has {} per step, expected {}", describe(width), describe(expected)));
     }
     let (steps, expected) = (partition.steps(), inputs.steps.max(1) as usize);
     if steps != expected {
@@ -46,7 +48,9 @@ pub(crate) fn check_inputs(
 }
 
 fn describe(Width { numbers, categories, pixels }: Width) -> String {
-    format!("{numbers} numbers, {categories} categories and {pixels} bytes of an image")
+    format!(
+        "{numbers} numeric features, {categories} categorical features and {pixels} image bytes"
+    )
 }
 
 /// Checks the categories of whole steps: an embedding has a row for each class and no more.
@@ -56,7 +60,9 @@ pub(crate) fn check_categories(inputs: &Inputs, categories: &[i32]) -> Result<()
             // A negative number becomes a large one.
             if *class as u32 >= column.classes {
                 let (name, classes) = (&column.name, column.classes);
-                return bad(format!("has class {class} of {name}, expected 0 to below {classes}"));
+                return bad(format!(
+                    "has category {class} in {name}, expected 0 to below {classes}"
+                ));
             }
         }
     }

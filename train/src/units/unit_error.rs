@@ -55,7 +55,7 @@ pub enum UnitError {
         steps: u64,
     },
     /// It was told to stop before its end, see [`crate::Progress::stop`].
-    #[error("the unit was told to stop")]
+    #[error("the unit was stopped")]
     Stopped,
     /// The device failed to compute or to hand over a result.
     #[error("the device failed: {reason}")]
@@ -79,7 +79,7 @@ pub enum UnitError {
     #[error(transparent)]
     Hosted(wallaby_programs::Error),
     /// The user's program says nothing of what the study asks for.
-    #[error("the program has ended and not reported {metric}; it has reported: {printed}")]
+    #[error("the program exited without reporting {metric}; it reported: {printed}")]
     NoReport {
         /// The metric that is missing.
         metric: String,

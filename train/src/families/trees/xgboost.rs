@@ -24,10 +24,10 @@ pub(super) fn in_order(model: Vec<u8>) -> Result<Vec<u8>, CheckpointError> {
     let mut model: Value =
         serde_json::from_slice(&model).map_err(|error| odd(&error.to_string()))?;
     let trees = model.pointer_mut("/learner/gradient_booster/model/trees");
-    let trees = trees.and_then(Value::as_array_mut).ok_or_else(|| odd("there are none"))?;
+    let trees = trees.and_then(Value::as_array_mut).ok_or_else(|| odd("the model has no trees"))?;
     for tree in trees {
         let tree = tree.as_object_mut();
-        tree.and_then(order).ok_or_else(|| odd("a tree is none"))?;
+        tree.and_then(order).ok_or_else(|| odd("a tree is malformed"))?;
     }
     scalar_intercept(&mut model["learner"]).ok_or_else(|| odd("no intercept for each output"))?;
     Ok(model.to_string().into_bytes())
@@ -127,15 +127,12 @@ mod tests {
     #[test]
     fn the_intercept_is_a_scalar_and_predictions_stay() {
         use hessboost::model::{BoostedModel, Iterations, ModelFormat};
-        for (problem, whole) in [
-            synthetic::regression(1, 101, 4),
-            synthetic::classification(1, 101, 4, 2),
-            synthetic::classification(1, 101, 4, 3),
-        ] {
+        for (problem, whole) in super::super::tests::tasks() {
             let (device, progress) = (Device::cpu(), Progress::default());
             let config = complete(&Trees.parameters(), &Default::default());
             let unit = Unit::first(&config, &problem, Seed::of_study(1), &device, &progress);
             let state = Trees.train(&unit, &whole).unwrap().state;
+            let state = Trees.train(&Unit { state: Some(&state), ..unit }, &whole).unwrap().state;
             let json = super::super::for_xgboost(&state).unwrap().unwrap();
             let mut model: Value = serde_json::from_slice(&json).unwrap();
             let intercept = &mut model["learner"]["learner_model_param"]["base_score"];
@@ -143,10 +140,12 @@ mod tests {
             *intercept =
                 format!("[{}]", intercept.as_str().unwrap().parse::<f32>().unwrap()).into();
             let json = model.to_string().into_bytes();
-            let rows = super::super::matrix(&whole, &problem.inputs).unwrap();
+            let rows = super::super::rows::matrix(&whole, &problem.inputs).unwrap();
             let exported = BoostedModel::decode(&json, ModelFormat::XgboostJson).unwrap();
-            let [ours, theirs] = [super::super::read(&state).unwrap(), exported]
-                .map(|model| model.predict_margin(&rows, Iterations::Best).unwrap().into_vec());
+            assert_eq!(exported.num_boost_rounds(), 40);
+            let margins = exported.predict_margin(&rows, Iterations::Best).unwrap().into_vec();
+            let theirs = super::super::scores(&margins, &problem);
+            let ours = super::super::answer(&Unit { state: Some(&state), ..unit }, &whole).unwrap();
             assert!(ours.iter().zip(&theirs).all(|(a, b)| (a - b).abs() < 1e-5));
         }
     }

@@ -1,0 +1,104 @@
+//! The checkpoint of `trees`: one `hessboost` model for each unit, each fitted to the margins of those
+//! before it. A unit appends its segment, and need not decode the others.
+//!
+//! Format 2 is the magic, the number of segments (u32, little-endian), and for each its length (u32), a
+//! digest and the model. A digest covers the previous digest and the model, so it names the whole
+//! prefix. Format 1 is the magic, a digest and one model.
+
+use crate::checkpoint::CheckpointError;
+use hessboost::model::{BoostedModel, ModelFormat};
+use serde_json::Value;
+
+const MAGIC_1: &[u8] = b"wallaby trees 1\n";
+const MAGIC_2: &[u8] = b"wallaby trees 2\n";
+
+/// Names a segment together with all before it.
+pub(super) type Prefix = [u8; 32];
+
+/// The trees of one unit.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Segment<'a> {
+    pub(super) prefix: Prefix,
+    model: &'a [u8],
+}
+
+impl<'a> Segment<'a> {
+    /// The segment of an encoded model that follows `before`.
+    pub(super) fn after(before: &[Self], model: &'a [u8]) -> Self {
+        let previous = before.last().map_or(&[][..], |it| &it.prefix);
+        Self {
+            prefix: blake3::Hasher::new().update(previous).update(model).finalize().into(),
+            model,
+        }
+    }
+
+    pub(super) fn decode(&self) -> Result<BoostedModel, CheckpointError> {
+        BoostedModel::decode(self.model, ModelFormat::Binary)
+            .map_err(|error| CheckpointError::Unreadable(error.to_string()))
+    }
+}
+
+/// Whether a state is of this family.
+pub(super) fn is_ensemble(state: &[u8]) -> bool {
+    state.starts_with(MAGIC_1) || state.starts_with(MAGIC_2)
+}
+
+/// The verified segments of a state; at least one.
+pub(super) fn read(state: &[u8]) -> Result<Vec<Segment<'_>>, CheckpointError> {
+    split(state).ok_or(CheckpointError::Damaged)
+}
+
+fn split(state: &[u8]) -> Option<Vec<Segment<'_>>> {
+    if let Some(rest) = state.strip_prefix(MAGIC_1) {
+        let (digest, model) = rest.split_first_chunk::<32>()?;
+        return Some(Segment::after(&[], model))
+            .filter(|it| it.prefix == *digest)
+            .map(|it| vec![it]);
+    }
+    let (count, mut rest) = state.strip_prefix(MAGIC_2)?.split_first_chunk()?;
+    let mut segments = Vec::new();
+    for _ in 0..u32::from_le_bytes(*count) {
+        let (length, after) = rest.split_first_chunk()?;
+        let (digest, after) = after.split_first_chunk::<32>()?;
+        let (model, after) = after.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        segments.push(Some(Segment::after(&segments, model)).filter(|it| it.prefix == *digest)?);
+        rest = after;
+    }
+    (rest.is_empty() && !segments.is_empty()).then_some(segments)
+}
+
+/// The state of these segments.
+pub(super) fn write(segments: &[Segment<'_>]) -> Result<Vec<u8>, CheckpointError> {
+    let count = |count: usize| {
+        let too_large =
+            |_| CheckpointError::Unwritable("over 4 GiB of trees in one epoch".to_owned());
+        u32::try_from(count).map(u32::to_le_bytes).map_err(too_large)
+    };
+    let size: usize = segments.iter().map(|it| 4 + it.prefix.len() + it.model.len()).sum();
+    let mut state = Vec::with_capacity(MAGIC_2.len() + 4 + size);
+    state.extend(MAGIC_2.iter().chain(&count(segments.len())?));
+    for Segment { prefix, model } in segments {
+        state.extend(count(model.len())?.iter().chain(prefix));
+        state.extend_from_slice(model);
+    }
+    Ok(state)
+}
+
+/// One model of the trees of all segments, with the objective and the intercept of the first.
+pub(super) fn merged(segments: &[Segment<'_>]) -> Result<BoostedModel, CheckpointError> {
+    fn unwritable(error: impl ToString) -> CheckpointError {
+        CheckpointError::Unwritable(error.to_string())
+    }
+    let (mut first, mut trees) = (None, Vec::new());
+    for segment in segments {
+        let json = segment.decode()?.encode(ModelFormat::Json).map_err(unwritable)?;
+        let mut model: Value = serde_json::from_slice(&json).map_err(unwritable)?;
+        trees.append(model["trees"].as_array_mut().ok_or_else(|| unwritable("no trees"))?);
+        first.get_or_insert(model);
+    }
+    let mut model = first.unwrap_or_default();
+    model["trees"] = trees.into();
+    // Empty weights are all 1.
+    model["tree_weights"] = Value::Array(Vec::new());
+    BoostedModel::decode(model.to_string(), ModelFormat::Json).map_err(unwritable)
+}

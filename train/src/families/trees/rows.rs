@@ -1,0 +1,171 @@
+//! A partition as `hessboost` reads it, and an ensemble's margins on it. Both are cached, so that a unit
+//! neither bins the features nor evaluates the trees of earlier units again.
+
+use super::broken;
+use super::ensemble::{Prefix, Segment};
+use crate::checkpoint::CheckpointError;
+use crate::family::Unit;
+use crate::units::inference::example_values;
+use crate::units::partition_check::check_categories;
+use crate::{Cache, UnitError};
+use hessboost::data::{DMatrix, FeatureType};
+use hessboost::model::BoostedModel;
+use std::any::Any;
+use std::sync::Arc;
+use wallaby_core::ids::Digest;
+use wallaby_data::{Inputs, PartitionRows};
+
+/// Bytes of a feature value: as a number, and as the bin that it falls into.
+pub(super) const FEATURE_BYTES: u64 = 8;
+
+/// The rows of a unit.
+pub(super) struct Rows<'a> {
+    unit: &'a Unit<'a>,
+    features: Arc<DMatrix>,
+}
+
+/// The summed outputs of some segments, `[rows, outputs]`.
+pub(super) struct Margins {
+    prefix: Prefix,
+    pub(super) values: Vec<f32>,
+}
+
+impl<'a> Rows<'a> {
+    pub(super) fn of(unit: &'a Unit<'a>, partition: &dyn PartitionRows) -> Result<Self, UnitError> {
+        let entry = Entry::of(unit, b"features");
+        if let Some(features) = entry.and_then(Entry::get) {
+            return Ok(Self { unit, features });
+        }
+        let features = Arc::new(matrix(partition, &unit.problem.inputs)?);
+        if let Some(Entry { cache, key }) = entry {
+            let values = (features.n_rows() * features.n_cols()) as u64;
+            cache.put(key, Arc::clone(&features) as _, FEATURE_BYTES * values);
+        }
+        Ok(Self { unit, features })
+    }
+
+    /// The features, with `margins` in the place of a model's intercept. Copies share their bins.
+    pub(super) fn with(&self, margins: Option<&[f32]>) -> Result<DMatrix, UnitError> {
+        let features = DMatrix::clone(&self.features);
+        match margins {
+            Some(margins) => features.with_base_margin(margins).map_err(broken),
+            None => Ok(features),
+        }
+    }
+
+    /// The margins of `segments`; `None` without any.
+    pub(super) fn margins(
+        &self,
+        segments: &[Segment<'_>],
+    ) -> Result<Option<Arc<Margins>>, UnitError> {
+        let cached = self.entry().and_then(Entry::get::<Margins>);
+        let covered =
+            |margins: &Margins| segments.iter().position(|it| it.prefix == margins.prefix);
+        let done = cached.as_deref().and_then(covered).map_or(0, |last| last + 1);
+        let mut margins = cached.filter(|_| done > 0);
+        for (at, segment) in segments[done..].iter().enumerate() {
+            if at > 0 {
+                self.unit.progress.waits()?;
+            }
+            let before = margins.as_ref().map(|it| it.values.as_slice());
+            margins = Some(self.add(before, &segment.decode()?, 0, segment.prefix)?);
+        }
+        Ok(margins)
+    }
+
+    /// The margins after a segment, from those before its round number `round`.
+    pub(super) fn add(
+        &self,
+        before: Option<&[f32]>,
+        model: &BoostedModel,
+        round: usize,
+        prefix: Prefix,
+    ) -> Result<Arc<Margins>, UnitError> {
+        let problem = self.unit.problem;
+        let outputs = if problem.outputs() < 3 { 1 } else { problem.outputs() };
+        for (kind, found, expected) in [
+            ("columns", model.n_features(), example_values(&problem.inputs)),
+            ("outputs", model.n_outputs(), outputs),
+        ] {
+            if found != expected {
+                let (found, expected) = (found.to_string(), expected.to_string());
+                return Err(CheckpointError::Mismatch { kind, found, expected }.into());
+            }
+        }
+        let values = model.predict_margin(&self.with(before)?, round..).map_err(broken)?;
+        let margins = Arc::new(Margins { prefix, values: values.into_vec() });
+        if let Some(Entry { cache, key }) = self.entry() {
+            cache.put(key, Arc::clone(&margins) as _, size_of_val(&*margins.values) as u64);
+        }
+        Ok(margins)
+    }
+
+    /// Where the trial's latest margins on these rows are cached.
+    fn entry(&self) -> Option<Entry<'a>> {
+        Entry::of(self.unit, &self.unit.trial_seed.0)
+    }
+}
+
+/// A place in the cache for something derived from a unit's partition.
+#[derive(Clone, Copy)]
+struct Entry<'a> {
+    cache: &'a dyn Cache,
+    key: Digest,
+}
+
+impl<'a> Entry<'a> {
+    fn of(unit: &Unit<'a>, name: &[u8]) -> Option<Self> {
+        let key = Digest::of(&[b"trees", &unit.partition?.0[..], name].concat());
+        Some(Self { cache: unit.cache?, key })
+    }
+
+    fn get<T: Any + Send + Sync>(self) -> Option<Arc<T>> {
+        self.cache.get(self.key)?.downcast().ok()
+    }
+}
+
+/// All inputs of an example side by side: numbers, then categories, then pixels.
+pub(super) fn matrix(partition: &dyn PartitionRows, inputs: &Inputs) -> Result<DMatrix, UnitError> {
+    let (width, steps, rows) = (partition.width(), partition.steps(), partition.rows());
+    let [numbers, categories, pixels] =
+        [width.numbers, width.categories, width.pixels].map(|each| each * steps);
+    let (all, columns): (Vec<usize>, _) = ((0..rows).collect(), numbers + categories + pixels);
+    let mut features = vec![0.0; rows * columns];
+    if numbers > 0 {
+        let mut gathered = Vec::with_capacity(rows * numbers);
+        partition.numbers(&all, &mut |some| gathered.extend_from_slice(some))?;
+        put(&gathered, numbers, &mut features, columns, 0, |number| number);
+    }
+    if categories > 0 {
+        let mut gathered = Vec::with_capacity(rows * categories);
+        partition.categories(&all, &mut |some| gathered.extend_from_slice(some))?;
+        check_categories(inputs, &gathered)?;
+        put(&gathered, categories, &mut features, columns, numbers, |class| class as f32);
+    }
+    if pixels > 0 {
+        let mut gathered = Vec::with_capacity(rows * pixels);
+        partition.pixels(&all, &mut |some| gathered.extend_from_slice(some))?;
+        put(&gathered, pixels, &mut features, columns, numbers + categories, f32::from);
+    }
+    let kind = |at| match (numbers..numbers + categories).contains(&at) {
+        true => FeatureType::Categorical,
+        false => FeatureType::Numerical,
+    };
+    let kinds: Vec<FeatureType> = (0..columns).map(kind).collect();
+    let matrix = DMatrix::from_dense_vec(features, rows, columns).map_err(broken)?;
+    matrix.with_feature_types(&kinds).map_err(broken)
+}
+
+/// Puts `width` values of each row into the columns from `start` on.
+fn put<T: Copy>(
+    values: &[T],
+    width: usize,
+    features: &mut [f32],
+    columns: usize,
+    start: usize,
+    number: impl Fn(T) -> f32,
+) {
+    for (row, values) in features.chunks_exact_mut(columns).zip(values.chunks_exact(width)) {
+        row[start..].iter_mut().zip(values).for_each(|(feature, value)| *feature = number(*value));
+    }
+}

@@ -1,0 +1,169 @@
+//! Multi-head self-attention, one head of one example at a time.
+//!
+//! Attention weights are stored as `[keys, queries]`, so the softmax runs down columns and needs no
+//! sum across a vector.
+
+use super::dense::dense;
+use super::exponential::exp;
+use super::operation::{Pass, apply, is_on_cpu};
+use super::product::{Matrix, multiply};
+use super::vector::{add, vectorized};
+use burn::nn::attention::{MhaInput, MultiHeadAttention};
+use burn::tensor::Tensor;
+
+/// `layer`, which must have no dropout, over `[examples, steps, units]`.
+pub(crate) fn self_attention(layer: &MultiHeadAttention, input: Tensor<3>) -> Tensor<3> {
+    if !is_on_cpu(&input) {
+        return layer.forward(MhaInput::self_attn(input)).context;
+    }
+    let shape @ [examples, steps, units] = input.dims();
+    let heads = Heads { examples, steps, units, width: layer.d_k };
+    let projections = [&layer.query, &layer.key, &layer.value];
+    let operands = projections.map(|it| dense(it, input.clone(), None).into());
+    let context = apply(operands, shape, |inputs| {
+        let (context, weights) = heads.forward(inputs);
+        (context, move |pass: Pass<'_, 3>| heads.backward(pass, &weights))
+    });
+    dense(&layer.output, context, None)
+}
+
+#[derive(Clone, Copy)]
+struct Heads {
+    examples: usize,
+    steps: usize,
+    units: usize,
+    /// Units of one head.
+    width: usize,
+}
+
+impl Heads {
+    /// Where each head of each example starts.
+    fn starts(self) -> impl Iterator<Item = usize> {
+        let of_example = move |example| {
+            (0..self.units)
+                .step_by(self.width)
+                .map(move |it| example * self.steps * self.units + it)
+        };
+        (0..self.examples).flat_map(of_example)
+    }
+
+    fn head(self, values: &[f32], start: usize) -> Matrix<'_> {
+        Matrix::part(&values[start..], self.steps, self.width, self.units)
+    }
+
+    fn scale(self) -> f32 {
+        1.0 / (self.width as f32).sqrt()
+    }
+
+    /// The context, and the attention weights.
+    fn forward(self, [queries, keys, values]: [&[f32]; 3]) -> (Vec<f32>, Vec<f32>) {
+        let Self { steps, units, .. } = self;
+        let mut context = vec![0.0; values.len()];
+        let mut all = Vec::with_capacity(values.len() / self.width * steps);
+        let (mut weights, mut scratch) = (vec![0.0; steps * steps], vec![0.0; 2 * steps]);
+        for start in self.starts() {
+            let [queries, keys, values] = [queries, keys, values].map(|it| self.head(it, start));
+            multiply(keys, queries.turned(), &mut weights, steps, false);
+            softmax_columns(&mut weights, self.scale(), &mut scratch);
+            let by_query = Matrix::new(&weights, steps).turned();
+            multiply(by_query, values, &mut context[start..], units, false);
+            all.extend_from_slice(&weights);
+        }
+        (context, all)
+    }
+
+    fn backward(self, pass: Pass<'_, 3>, weights: &[f32]) -> [Vec<f32>; 3] {
+        let Self { steps, units, .. } = self;
+        let [mut of_queries, mut of_keys, mut of_values] =
+            pass.inputs.map(|it| vec![0.0; it.len()]);
+        let (mut of_scores, mut scratch) = (vec![0.0; steps * steps], vec![0.0; steps]);
+        for (start, weights) in self.starts().zip(weights.chunks_exact(steps * steps)) {
+            let [queries, keys, values] = pass.inputs.map(|it| self.head(it, start));
+            let gradient = self.head(&pass.gradient, start);
+            multiply(Matrix::new(weights, steps), gradient, &mut of_values[start..], units, false);
+            multiply(values, gradient.turned(), &mut of_scores, steps, false);
+            softmax_gradient(&mut of_scores, weights, self.scale(), &mut scratch);
+            let of_scores = Matrix::new(&of_scores, steps);
+            multiply(of_scores, queries, &mut of_keys[start..], units, false);
+            multiply(of_scores.turned(), keys, &mut of_queries[start..], units, false);
+        }
+        [of_queries, of_keys, of_values]
+    }
+}
+
+/// Replaces each column by the softmax of `scale` times it. `scratch` holds two rows.
+fn softmax_columns(scores: &mut [f32], scale: f32, scratch: &mut [f32]) {
+    let columns = scratch.len() / 2;
+    let (largest, sums) = scratch.split_at_mut(columns);
+    largest.fill(f32::NEG_INFINITY);
+    sums.fill(0.0);
+    vectorized(
+        #[inline(always)]
+        || {
+            for row in scores.chunks_exact(columns) {
+                for (largest, score) in largest.iter_mut().zip(row) {
+                    *largest = largest.max(*score);
+                }
+            }
+            for row in scores.chunks_exact_mut(columns) {
+                row.iter_mut()
+                    .zip(&*largest)
+                    .for_each(|(it, largest)| *it = (*it - largest) * scale);
+            }
+            // Weights below e⁻³⁰ change no sum, and their products would be slow subnormals.
+            scores.iter_mut().for_each(|it| *it = if *it < -30.0 { 0.0 } else { exp(*it) });
+            for row in scores.chunks_exact(columns) {
+                add(sums, row);
+            }
+            sums.iter_mut().for_each(|sum| *sum = 1.0 / *sum);
+            for row in scores.chunks_exact_mut(columns) {
+                row.iter_mut().zip(&*sums).for_each(|(weight, share)| *weight *= share);
+            }
+        },
+    );
+}
+
+/// Backpropagates through [`softmax_columns`], in place. `means` holds one row.
+fn softmax_gradient(gradient: &mut [f32], weights: &[f32], scale: f32, means: &mut [f32]) {
+    let columns = means.len();
+    means.fill(0.0);
+    vectorized(
+        #[inline(always)]
+        || {
+            for (row, weights) in gradient.chunks_exact(columns).zip(weights.chunks_exact(columns))
+            {
+                for ((mean, dy), weight) in means.iter_mut().zip(row).zip(weights) {
+                    *mean += dy * weight;
+                }
+            }
+            let rows = gradient.chunks_exact_mut(columns);
+            for (row, weights) in rows.zip(weights.chunks_exact(columns)) {
+                for ((dy, weight), mean) in row.iter_mut().zip(weights).zip(&*means) {
+                    *dy = (*dy - mean) * weight * scale;
+                }
+            }
+        },
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kernels::comparison::{assert_same, linear, scaled};
+    use burn::nn::attention::MultiHeadAttentionConfig;
+
+    #[test]
+    fn outputs_and_gradients_are_those_of_burn() {
+        for (steps, units, heads, scale) in
+            [(2, 1, 1, 1.0), (5, 12, 4, 1.0), (48, 32, 2, 1.0), (9, 6, 6, 6.0)]
+        {
+            let input = scaled(1, [3, steps, units], scale);
+            let config = MultiHeadAttentionConfig::new(units, heads).with_dropout(0.0);
+            let [query, key, value, output] = [2, 3, 4, 5].map(|seed| linear(seed, units, units));
+            let layer =
+                MultiHeadAttention { query, key, value, output, ..config.init(&input.device()) };
+            let expected = || layer.forward(MhaInput::self_attn(input.clone())).context;
+            assert_same(|| self_attention(&layer, input.clone()), expected, &input, &layer);
+        }
+    }
+}

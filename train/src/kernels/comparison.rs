@@ -1,0 +1,69 @@
+//! Compares a kernel with burn's own operations.
+
+use crate::synthetic;
+use burn::module::{Module, ModuleVisitor, Param};
+use burn::nn::Linear;
+use burn::tensor::{Device, Gradients, Tensor, TensorData};
+
+/// A tensor of random values that requires a gradient.
+pub(super) fn drawn<const D: usize>(seed: u64, shape: [usize; D]) -> Tensor<D> {
+    scaled(seed, shape, 1.0)
+}
+
+pub(super) fn scaled<const D: usize>(seed: u64, shape: [usize; D], scale: f32) -> Tensor<D> {
+    let values = synthetic::regression(seed, shape.iter().product(), 1).1.numbers;
+    let values: Vec<f32> = values.into_iter().map(|value| value * scale).collect();
+    Tensor::from_data(TensorData::new(values, shape), &Device::flex().autodiff()).require_grad()
+}
+
+/// A layer with random weights and a random bias.
+pub(super) fn linear(seed: u64, inputs: usize, outputs: usize) -> Linear {
+    let weight = scaled(seed, [inputs, outputs], (inputs as f32).sqrt().recip());
+    let bias = drawn(seed + 100, [outputs]);
+    Linear { weight: Param::from_tensor(weight), bias: Some(Param::from_tensor(bias)) }
+}
+
+pub(super) fn values<const D: usize>(tensor: Tensor<D>) -> Vec<f32> {
+    tensor.into_data().try_into_vec().unwrap()
+}
+
+#[track_caller]
+pub(super) fn assert_near(found: &[f32], expected: &[f32]) {
+    assert_eq!(found.len(), expected.len());
+    let largest = expected.iter().fold(1.0, |largest: f32, it| largest.max(it.abs()));
+    for (at, (found, expected)) in found.iter().zip(expected).enumerate() {
+        assert!((found - expected).abs() < 1e-4 * largest, "at {at}: {found} against {expected}");
+    }
+}
+
+/// Requires equal outputs, and equal gradients of `input` and of all parameters of `module`.
+#[track_caller]
+pub(super) fn assert_same<const D: usize, const E: usize>(
+    found: impl Fn() -> Tensor<D>,
+    expected: impl Fn() -> Tensor<D>,
+    input: &Tensor<E>,
+    module: &impl Module,
+) {
+    let results = |output: Tensor<D>| {
+        let gradients = (output.clone() * drawn(99, output.dims())).sum().backward();
+        let first = vec![values(output.clone().inner()), values(input.grad(&gradients).unwrap())];
+        let mut all = Collected(&gradients, first);
+        module.visit(&mut all);
+        (output.dims(), all.1)
+    };
+    let ((shape, found), (expected_shape, expected)) = (results(found()), results(expected()));
+    assert_eq!((shape, found.len()), (expected_shape, expected.len()));
+    for (found, expected) in found.iter().zip(&expected) {
+        assert_near(found, expected);
+    }
+}
+
+struct Collected<'a>(&'a Gradients, Vec<Vec<f32>>);
+
+impl ModuleVisitor for Collected<'_> {
+    fn visit_float<const D: usize>(&mut self, param: &Param<Tensor<D>>) {
+        if param.is_require_grad() {
+            self.1.push(values(param.grad(self.0).unwrap()));
+        }
+    }
+}

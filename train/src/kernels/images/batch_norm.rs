@@ -1,0 +1,223 @@
+//! Batch normalisation of each channel, with a residual input and ReLU in the same operation.
+//!
+//! Source: Ioffe and Szegedy, Batch Normalization (ICML 2015), section 3.
+
+use crate::kernels::operation::{Operand, Pass, apply, is_on_cpu};
+use crate::kernels::vector::{add, mask_inactive, relu, vectorized};
+use burn::nn::BatchNorm;
+use burn::tensor::{Tensor, activation};
+
+/// Values of a stripe at least. Loops run over stripes of whole pixels, since one pixel may not fill
+/// a vector.
+const STRIPE: usize = 256;
+
+/// Stripes that are summed in single precision.
+const SUMMED: usize = 64;
+
+/// `norm`, plus `residual`, then ReLU if `rectifies`. On an autodiff device it uses the statistics of
+/// the batch, and updates the running ones.
+pub(crate) fn batch_norm(
+    norm: &BatchNorm,
+    images: Tensor<4>,
+    residual: Option<Tensor<4>>,
+    rectifies: bool,
+) -> Tensor<4> {
+    if !is_on_cpu(&images) {
+        return by_burn(norm, images, residual, rectifies);
+    }
+    let (shape, device) = (images.dims(), images.device());
+    let running = [&norm.running_mean, &norm.running_var];
+    let residual = residual.map_or_else(|| Tensor::<1>::zeros([1], &device).into(), Operand::from);
+    let operands = [images.into(), norm.gamma.val().into(), norm.beta.val().into(), residual];
+    apply(operands, shape, |inputs @ [images, ..]| {
+        let moments: [Vec<f32>; 2] = if device.is_autodiff() {
+            let moments = moments(images, shape[3]);
+            for (running, new) in running.into_iter().zip(&moments) {
+                let new = Tensor::<1>::from_data(new.as_slice(), &device) * norm.momentum;
+                running.update((running.value_sync() * (1.0 - norm.momentum) + new).detach());
+            }
+            moments
+        } else {
+            running.map(|it| it.value().into_data().try_into_vec().expect("statistics of f32"))
+        };
+        let [means, variances] = moments;
+        let scales = variances.iter().map(|it| 1.0 / (it + norm.epsilon as f32).sqrt()).collect();
+        let kernel = Normalization { means, scales, rectifies };
+        (kernel.forward(inputs), move |pass: Pass<'_, 4>| kernel.backward(pass))
+    })
+}
+
+fn by_burn(
+    norm: &BatchNorm,
+    images: Tensor<4>,
+    residual: Option<Tensor<4>>,
+    rectifies: bool,
+) -> Tensor<4> {
+    let shape = images.dims();
+    let mut output = norm.forward(images.flatten::<2>(0, 2)).reshape(shape);
+    if let Some(residual) = residual {
+        output = output + residual;
+    }
+    if rectifies { activation::relu(output) } else { output }
+}
+
+struct Normalization {
+    means: Vec<f32>,
+    /// Inverse standard deviations.
+    scales: Vec<f32>,
+    rectifies: bool,
+}
+
+impl Normalization {
+    fn gains(&self, gamma: &[f32]) -> Vec<f32> {
+        striped(&self.scales.iter().zip(gamma).map(|(a, b)| a * b).collect::<Vec<_>>())
+    }
+
+    /// A residual of another size than the images is none.
+    fn forward(&self, [images, gamma, beta, residual]: [&[f32]; 4]) -> Vec<f32> {
+        let (means, gains, beta) = (striped(&self.means), self.gains(gamma), striped(beta));
+        let mut output = Vec::with_capacity(images.len());
+        vectorized(
+            #[inline(always)]
+            || {
+                for stripe in images.chunks(means.len()) {
+                    let first = output.len();
+                    output.extend_from_slice(stripe);
+                    let stripe = &mut output[first..];
+                    for (((x, mean), gain), beta) in
+                        stripe.iter_mut().zip(&means).zip(&gains).zip(&beta)
+                    {
+                        *x = (*x - mean) * gain + beta;
+                    }
+                    if residual.len() == images.len() {
+                        add(stripe, &residual[first..]);
+                    }
+                    if self.rectifies {
+                        stripe.iter_mut().for_each(|x| *x = relu(*x));
+                    }
+                }
+            },
+        );
+        output
+    }
+
+    fn backward(&self, pass: Pass<'_, 4>) -> [Vec<f32>; 4] {
+        let Pass { inputs: [images, gamma, ..], output, mut gradient, needed } = pass;
+        if self.rectifies {
+            mask_inactive(&mut gradient, output);
+        }
+        let of_residual = if needed[3] { gradient.clone() } else { Vec::new() };
+        let share = gamma.len() as f32 / images.len() as f32;
+        let [of_beta, products] = sums(&gradient, images, &self.means, |dy, x| [dy, dy * x]);
+        let of_gamma: Vec<f32> = products.iter().zip(&self.scales).map(|(a, b)| a * b).collect();
+        let offsets: Vec<f32> = of_beta.iter().map(|sum| sum * share).collect();
+        let coefficients: Vec<f32> =
+            of_gamma.iter().zip(&self.scales).map(|(a, b)| a * b * share).collect();
+        let [means, offsets, coefficients] =
+            [&self.means, &offsets, &coefficients].map(|it| striped(it));
+        let gains = self.gains(gamma);
+        vectorized(
+            #[inline(always)]
+            || {
+                for (dy, x) in gradient.chunks_mut(means.len()).zip(images.chunks(means.len())) {
+                    let [x, means, offsets, coefficients, gains] =
+                        [x, &means, &offsets, &coefficients, &gains].map(|it| &it[..dy.len()]);
+                    for at in 0..dy.len() {
+                        dy[at] = (dy[at] - offsets[at] - (x[at] - means[at]) * coefficients[at])
+                            * gains[at];
+                    }
+                }
+            },
+        );
+        [gradient, of_gamma, of_beta, of_residual]
+    }
+}
+
+/// Values of channels, repeated to fill a stripe.
+fn striped(values: &[f32]) -> Vec<f32> {
+    values.repeat(STRIPE.div_ceil(values.len()))
+}
+
+/// The mean and the variance of each channel.
+fn moments(images: &[f32], channels: usize) -> [Vec<f32>; 2] {
+    let share = channels as f32 / images.len() as f32;
+    let [mut means, _] = sums(images, images, &vec![0.0; channels], |x, _| [x, 0.0]);
+    means.iter_mut().for_each(|sum| *sum *= share);
+    let [mut variances, _] = sums(images, images, &means, |_, x| [x * x, 0.0]);
+    variances.iter_mut().for_each(|sum| *sum *= share);
+    [means, variances]
+}
+
+/// For each channel, two sums of `terms` over `values` and the centred `images`.
+fn sums(
+    values: &[f32],
+    images: &[f32],
+    means: &[f32],
+    terms: impl Fn(f32, f32) -> [f32; 2],
+) -> [Vec<f32>; 2] {
+    let (channels, means) = (means.len(), striped(means));
+    let (width, mut totals) = (means.len(), [vec![0.0; means.len()], vec![0.0; means.len()]]);
+    for (values, images) in values.chunks(SUMMED * width).zip(images.chunks(SUMMED * width)) {
+        let [mut first, mut second] = [vec![0.0; width], vec![0.0; width]];
+        vectorized(
+            #[inline(always)]
+            || {
+                for (values, images) in values.chunks(width).zip(images.chunks(width)) {
+                    let inputs = values.iter().zip(images).zip(&means);
+                    for (((value, x), mean), sums) in inputs.zip(first.iter_mut().zip(&mut second))
+                    {
+                        let [one, other] = terms(*value, x - mean);
+                        *sums.0 += one;
+                        *sums.1 += other;
+                    }
+                }
+            },
+        );
+        for (totals, sums) in totals.iter_mut().zip([first, second]) {
+            totals.iter_mut().zip(sums).for_each(|(total, sum)| *total += f64::from(sum));
+        }
+    }
+    let of_channel = |totals: &[f64], at| totals[at..].iter().step_by(channels).sum::<f64>() as f32;
+    totals.map(|totals| (0..channels).map(|at| of_channel(&totals, at)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kernels::comparison::{assert_near, assert_same, drawn, values};
+    use burn::module::{Module, Param};
+    use burn::nn::BatchNormConfig;
+
+    fn layer(channels: usize) -> BatchNorm {
+        let gamma = drawn(7, [channels]);
+        let mut norm = BatchNormConfig::new(channels).init(&gamma.device());
+        norm.gamma = Param::from_tensor(gamma);
+        norm.beta = Param::from_tensor(drawn(8, [channels]));
+        norm
+    }
+
+    #[test]
+    fn outputs_and_gradients_are_those_of_burn() {
+        for shape in [[50, 7, 41, 3], [2, 1, 2, 300], [3, 2, 2, 1]] {
+            let (images, norm) = (drawn(6, shape), layer(shape[3]));
+            for (adds, rectifies) in [(false, false), (false, true), (true, true)] {
+                let residual = || adds.then(|| images.clone() * images.clone());
+                let found = || batch_norm(&norm, images.clone(), residual(), rectifies);
+                let expected = || by_burn(&norm, images.clone(), residual(), rectifies);
+                assert_same(found, expected, &images, &norm);
+            }
+        }
+    }
+
+    #[test]
+    fn evaluation_uses_the_running_statistics_of_burn() {
+        let [found, expected] = [batch_norm, by_burn].map(|normalize| {
+            let norm = layer(3);
+            for seed in 1..3 {
+                let _ = normalize(&norm, drawn(seed, [5, 7, 4, 3]) * 3.0 + 2.0, None, false);
+            }
+            values(normalize(&norm.valid(), drawn(4, [2, 2, 2, 3]).inner(), None, true))
+        });
+        assert_near(&found, &expected);
+    }
+}

@@ -1,0 +1,334 @@
+//! Convolution as im2col and a matrix product, a cached band of patches at a time, with its bias, max
+//! pooling and ReLU in the same operation.
+//!
+//! Behind a max pooling, at most a quarter of the gradient is nonzero, and the backward products are
+//! sparse.
+
+use super::patches::Patches;
+use super::pooling::{self, Pooling};
+use super::{channels_first, channels_last};
+use crate::Activation;
+use crate::kernels::operation::{Pass, apply, is_on_cpu};
+use crate::kernels::product::{Matrix, multiply};
+use crate::kernels::sparse::Sparse;
+use crate::kernels::vector::{add, at_least, column_sums, mask_inactive, rectify, vectorized};
+use burn::nn::conv::Conv2d;
+use burn::tensor::Tensor;
+
+/// Values of a band's patches and outputs: 128 KiB.
+const BAND: usize = 1 << 15;
+
+/// Patches of a band at least, since each band reads all weights. A multiple of 4.
+const MIN_PATCHES: usize = 132;
+
+/// Patches of a band of the sparse products. A multiple of 4.
+const SPARSE_PATCHES: usize = 256;
+
+/// With fewer values in a patch's row, dense products are faster.
+const SPARSE_RUN: usize = 24;
+
+/// `layer`, then 2 × 2 max pooling if `pools`, then `activation`. The layer must have a square kernel
+/// and the padding that keeps an image's size at a stride of 1.
+pub(crate) fn convolve(
+    layer: &Conv2d,
+    images: Tensor<4>,
+    pools: bool,
+    activation: Option<Activation>,
+) -> Tensor<4> {
+    if !is_on_cpu(&images) {
+        return by_burn(layer, images, pools, activation);
+    }
+    let [outputs, _, side, _] = layer.weight.dims();
+    let patches =
+        Patches { shape: images.dims(), side, stride: layer.stride[0], before: (side - 1) / 2 };
+    let rectifies = activation == Some(Activation::Relu);
+    let kernel = Convolution { patches, outputs, pools, rectifies };
+    let shape =
+        if pools { pooling::pooled(patches.output(outputs)) } else { patches.output(outputs) };
+    let zeros = || Tensor::zeros([outputs], &images.device());
+    let bias = layer.bias.as_ref().map_or_else(zeros, |bias| bias.val());
+    let weight = channels_last(layer.weight.val());
+    let output = apply([images.into(), weight.into(), bias.into()], shape, |inputs| {
+        let (output, which) = kernel.forward(inputs);
+        (output, move |pass: Pass<'_, 3>| kernel.backward(pass, &which))
+    });
+    match activation {
+        Some(activation) if !rectifies => activation.forward(output),
+        _ => output,
+    }
+}
+
+fn by_burn(
+    layer: &Conv2d,
+    images: Tensor<4>,
+    pools: bool,
+    activation: Option<Activation>,
+) -> Tensor<4> {
+    let output = channels_last(layer.forward(channels_first(images)));
+    let output = if pools { pooling::by_burn(output, Pooling::Max) } else { output };
+    match activation {
+        Some(activation) => activation.forward(output),
+        None => output,
+    }
+}
+
+/// Weights are `[outputs, side, side, channels]`.
+#[derive(Clone, Copy)]
+struct Convolution {
+    patches: Patches,
+    outputs: usize,
+    pools: bool,
+    rectifies: bool,
+}
+
+/// Some consecutive patches of a group, in a backward pass.
+struct Band<'a> {
+    padded: &'a [f32],
+    starts: &'a [usize],
+    /// Of their outputs.
+    gradient: &'a [f32],
+    /// For each pooled output, which patch of its window it came from.
+    which: &'a [u8],
+    weight: &'a [f32],
+    /// `[side, side, channels, outputs]` for dense products, like the weights for sparse ones.
+    of_weight: &'a mut [f32],
+    /// Empty unless it is needed.
+    of_padded: &'a mut [f32],
+}
+
+impl Convolution {
+    /// Patches of a band.
+    fn band(self) -> usize {
+        (BAND / (self.patches.size() + self.outputs) / 4 * 4).max(MIN_PATCHES)
+    }
+
+    /// Values in the output of so many patches.
+    fn values(self, patches: usize) -> usize {
+        patches / if self.pools { 4 } else { 1 } * self.outputs
+    }
+
+    /// The output, and for each pooled value which patch of its window it came from.
+    fn forward(self, [images, weight, bias]: [&[f32]; 3]) -> (Vec<f32>, Vec<u8>) {
+        let Self { patches, outputs, pools, rectifies } = self;
+        let (mut padded, starts, size) = (patches.zeros(), patches.starts(pools), patches.size());
+        let weight = Matrix::new(weight, size).turned().to_vec();
+        let length = patches.groups(images, &starts).map(|(_, it)| self.values(it.len())).sum();
+        let (mut output, mut which) =
+            (Vec::with_capacity(length), vec![0; usize::from(pools) * length]);
+        let (mut buffer, mut unpooled) = (Vec::new(), Vec::new());
+        let bias = bias.repeat(self.values(self.band().min(starts.len())) / outputs);
+        for (group, starts) in patches.groups(images, &starts) {
+            patches.pad(group, &mut padded);
+            for band in starts.chunks(self.band()) {
+                let rows = Matrix::new(patches.gather(&padded, band, &mut buffer), size);
+                let first = output.len();
+                output.resize(first + self.values(band.len()), 0.0);
+                let output = &mut output[first..];
+                let to = if pools {
+                    at_least(&mut unpooled, band.len() * outputs)
+                } else {
+                    &mut *output
+                };
+                multiply(rows, Matrix::new(&weight, outputs), to, outputs, false);
+                vectorized(
+                    #[inline(always)]
+                    || {
+                        let windows = unpooled.chunks_exact(4 * outputs).take(band.len() / 4);
+                        for (at, window) in windows.enumerate() {
+                            let pixels = [0, 1, 2, 3].map(|pixel| &window[pixel * outputs..]);
+                            let largest = &mut output[at * outputs..][..outputs];
+                            pooling::maximum(pixels, largest, &mut which[first + at * outputs..]);
+                        }
+                        add(output, &bias);
+                    },
+                );
+                if rectifies {
+                    rectify(output);
+                }
+            }
+        }
+        (output, which)
+    }
+
+    fn backward(self, pass: Pass<'_, 3>, which: &[u8]) -> [Vec<f32>; 3] {
+        let Pass { inputs: [images, weight, _], output, mut gradient, needed } = pass;
+        let Self { patches, outputs, pools, rectifies } = self;
+        if rectifies {
+            mask_inactive(&mut gradient, output);
+        }
+        let of_bias = if needed[2] { column_sums(&gradient, outputs) } else { Vec::new() };
+        // With more outputs than channels, that convolution has the larger patches.
+        let by_convolution =
+            needed[0] && !pools && patches.stride == 1 && outputs <= patches.shape[3];
+        let scatters = needed[0] && !by_convolution;
+        let (mut padded, starts) = (patches.zeros(), patches.starts(pools));
+        let mut of_padded = if scatters { patches.zeros() } else { Vec::new() };
+        let mut of_images = Vec::with_capacity(usize::from(scatters) * images.len());
+        let mut of_weight = vec![0.0; weight.len()];
+        let mut sparse = (pools && patches.run() >= SPARSE_RUN).then(|| {
+            [Sparse::new(outputs, SPARSE_PATCHES / 4), Sparse::new(SPARSE_PATCHES, outputs)]
+        });
+        let (mut buffers, mut first) = (Default::default(), 0);
+        for (group, starts) in patches.groups(images, &starts) {
+            patches.pad(group, &mut padded);
+            for starts in starts.chunks(if sparse.is_some() { SPARSE_PATCHES } else { self.band() })
+            {
+                let here = first..first + self.values(starts.len());
+                first = here.end;
+                let band = Band {
+                    padded: &padded,
+                    starts,
+                    gradient: &gradient[here.clone()],
+                    which: which.get(here).unwrap_or_default(),
+                    weight,
+                    of_weight: &mut of_weight,
+                    of_padded: &mut of_padded,
+                };
+                match &mut sparse {
+                    Some(sparse) => self.add_sparse(band, sparse),
+                    None => self.add_dense(band, &mut buffers),
+                }
+            }
+            if scatters {
+                patches.crop(group, &of_padded, &mut of_images);
+                of_padded.fill(0.0);
+            }
+        }
+        if sparse.is_none() {
+            of_weight = Matrix::new(&of_weight, outputs).turned().to_vec();
+        }
+        if by_convolution {
+            of_images = self.transposed(&gradient, weight);
+        }
+        [of_images, of_weight, of_bias]
+    }
+
+    /// Adds a band's part of the gradients.
+    fn add_dense(self, band: Band<'_>, [buffer, unpooled]: &mut [Vec<f32>; 2]) {
+        let Band { padded, starts, mut gradient, which, weight, of_weight, of_padded } = band;
+        let Self { patches, outputs, pools, .. } = self;
+        if pools {
+            let unpooled = at_least(unpooled, starts.len() * outputs);
+            vectorized(
+                #[inline(always)]
+                || {
+                    for (patch, to) in unpooled.chunks_exact_mut(outputs).enumerate() {
+                        let window = patch / 4 * outputs;
+                        pooling::route(&gradient[window..], &which[window..], patch % 4, to);
+                    }
+                },
+            );
+            gradient = unpooled;
+        }
+        let (gradient, size) = (Matrix::new(gradient, outputs), patches.size());
+        let rows = Matrix::new(patches.gather(padded, starts, buffer), size);
+        multiply(rows.turned(), gradient, of_weight, outputs, true);
+        if !of_padded.is_empty() {
+            multiply(gradient, Matrix::new(weight, size), buffer, size, false);
+            patches.scatter(buffer, starts, of_padded);
+        }
+    }
+
+    /// As [`Convolution::add_dense`], behind a max pooling.
+    fn add_sparse(self, band: Band<'_>, [by_filter, by_patch]: &mut [Sparse; 2]) {
+        let Band { padded, starts, gradient, which, weight, of_weight, of_padded } = band;
+        let Self { patches, outputs, .. } = self;
+        let (run, line) = (patches.run(), patches.line());
+        let filters: Vec<usize> = (0..outputs).map(|output| output * patches.size()).collect();
+        let narrow = |all: &[usize]| -> Vec<u32> {
+            all.iter().map(|it| u32::try_from(*it).expect("an offset below 2³²")).collect()
+        };
+        let (patch_offsets, filter_offsets) = (narrow(starts), narrow(&filters));
+        let windows = || gradient.chunks_exact(outputs).zip(which.chunks_exact(outputs));
+        for output in 0..outputs {
+            let values = patch_offsets.as_chunks::<4>().0.iter().zip(windows());
+            let term = |(window, (gradient, which)): (&[u32; 4], (&[f32], &[u8]))| {
+                (window[usize::from(which[output] & 3)], gradient[output])
+            };
+            by_filter.set_row(output, values.map(term));
+        }
+        let mut unpooled = vec![0.0; outputs];
+        for (at, (gradient, which)) in windows().enumerate() {
+            for pixel in 0..4 {
+                pooling::route(gradient, which, pixel, &mut unpooled);
+                let values = filter_offsets.iter().copied().zip(unpooled.iter().copied());
+                by_patch.set_row(4 * at + pixel, values);
+            }
+        }
+        for row in 0..patches.side {
+            by_filter.multiply(&padded[row * line..], run, &mut of_weight[row * run..], &filters);
+        }
+        for row in 0..if of_padded.is_empty() { 0 } else { patches.side } {
+            by_patch.multiply(&weight[row * run..], run, &mut of_padded[row * line..], starts);
+        }
+    }
+
+    /// The images' gradient at a stride of 1: a convolution with the kernel rotated by 180°.
+    fn transposed(self, gradient: &[f32], weight: &[f32]) -> Vec<f32> {
+        let Patches { shape: [.., channels], side, before, .. } = self.patches;
+        let (area, outputs) = (side * side, self.outputs);
+        let rotated = |at: usize| {
+            let (channel, pixel, output) =
+                (at / (area * outputs), at / outputs % area, at % outputs);
+            weight[(output * area + area - 1 - pixel) * channels + channel]
+        };
+        let rotated: Vec<f32> = (0..weight.len()).map(rotated).collect();
+        let shape = self.patches.output(outputs);
+        let patches = Patches { shape, side, stride: 1, before: side - 1 - before };
+        let convolution = Self { patches, outputs: channels, pools: false, rectifies: false };
+        convolution.forward([gradient, &rotated, &[]]).0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kernels::comparison::{assert_same, drawn, scaled};
+    use burn::module::Param;
+    use burn::nn::PaddingConfig2d;
+    use burn::nn::conv::Conv2dConfig;
+
+    #[test]
+    fn outputs_and_gradients_are_those_of_burn() {
+        // Kernel, stride, outputs, images. From 8 channels on, pooled gradients are sparse.
+        let cases = [
+            (3, 1, 3, [4, 5, 6, 2]),
+            (3, 1, 3, [2, 5, 6, 16]),
+            (5, 1, 4, [4, 3, 7, 5]),
+            (2, 1, 3, [3, 4, 5, 13]),
+            (4, 1, 2, [3, 6, 5, 3]),
+            (3, 2, 3, [4, 6, 5, 2]),
+            (1, 2, 3, [4, 4, 7, 2]),
+            (3, 2, 3, [4, 1, 1, 9]),
+            (3, 1, 5, [4, 1, 6, 9]),
+            (3, 1, 5, [4, 6, 1, 1]),
+            // Several groups, and several bands of one image.
+            (3, 1, 4, [2, 37, 33, 9]),
+            (3, 1, 33, [70, 5, 6, 1]),
+            (3, 1, 9, [40, 5, 6, 11]),
+        ];
+        for (side, stride, outputs, shape) in cases {
+            let (images, channels) = (drawn(1, shape), shape[3]);
+            let edge = side / 2;
+            let padding = match stride {
+                1 => PaddingConfig2d::Same,
+                _ => PaddingConfig2d::Explicit(edge, edge, edge, edge),
+            };
+            let config = Conv2dConfig::new([channels, outputs], [side; 2]);
+            let mut layer =
+                config.with_stride([stride; 2]).with_padding(padding).init(&images.device());
+            layer.weight = Param::from_tensor(scaled(2, [outputs, channels, side, side], 0.2));
+            for (pools, activation, has_bias) in [
+                (false, None, false),
+                (false, Some(Activation::Relu), true),
+                (true, Some(Activation::Relu), true),
+                (true, Some(Activation::Tanh), true),
+            ] {
+                layer.bias = has_bias.then(|| Param::from_tensor(drawn(3, [outputs])));
+                let found = || convolve(&layer, images.clone(), pools, activation);
+                let expected = || by_burn(&layer, images.clone(), pools, activation);
+                assert_same(found, expected, &images, &layer);
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Pooling of 2 × 2 windows. An odd last row or column is dropped, unless it is the only one.
+
+use super::{channels_first, channels_last};
+use crate::kernels::operation::{Pass, apply, is_on_cpu};
+use crate::kernels::vector::vectorized;
+use burn::nn::pool::AvgPool2dConfig;
+use burn::tensor::Tensor;
+use burn::tensor::module::max_pool2d;
+use burn::tensor::ops::MaxPoolOptions;
+
+/// What a window is reduced to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pooling {
+    Max,
+    Mean,
+}
+
+/// The shape after pooling.
+pub(super) fn pooled([examples, height, width, channels]: [usize; 4]) -> [usize; 4] {
+    [examples, (height / 2).max(1), (width / 2).max(1), channels]
+}
+
+/// The rows and columns of each window's pixels. A single row or column counts twice.
+pub(super) fn windows(height: usize, width: usize) -> impl Iterator<Item = [(usize, usize); 4]> {
+    let [_, rows, columns, _] = pooled([1, height, width, 1]);
+    (0..rows * columns).map(move |at| {
+        let (top, left) = (at / columns * 2, at % columns * 2);
+        let (bottom, right) = ((top + 1).min(height - 1), (left + 1).min(width - 1));
+        [(top, left), (top, right), (bottom, left), (bottom, right)]
+    })
+}
+
+/// Writes each channel's maximum over four pixels, and which of them had it. A NaN counts as larger,
+/// so that divergence is noticed.
+#[inline(always)]
+pub(super) fn maximum(pixels: [&[f32]; 4], largest: &mut [f32], which: &mut [u8]) {
+    let channels = largest.len();
+    let ([first, second, third, fourth], which) =
+        (pixels.map(|it| &it[..channels]), &mut which[..channels]);
+    let larger = |one: (f32, u8), other: (f32, u8)| {
+        if (other.0 > one.0) | other.0.is_nan() { other } else { one }
+    };
+    for at in 0..channels {
+        let upper = larger((first[at], 0), (second[at], 1));
+        (largest[at], which[at]) = larger(upper, larger((third[at], 2), (fourth[at], 3)));
+    }
+}
+
+/// Writes the gradient of pixel number `pixel` of a window, from that of its [`maximum`].
+#[inline(always)]
+pub(super) fn route(gradient: &[f32], which: &[u8], pixel: usize, to: &mut [f32]) {
+    for ((to, gradient), which) in to.iter_mut().zip(gradient).zip(which) {
+        *to = if *which == pixel as u8 { *gradient } else { 0.0 };
+    }
+}
+
+/// Halves the height and width.
+pub(crate) fn pool(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
+    if !is_on_cpu(&images) {
+        return by_burn(images, pooling);
+    }
+    let shape @ [examples, height, width, channels] = images.dims();
+    let of_image = move |example: usize| {
+        let start = move |(row, column)| ((example * height + row) * width + column) * channels;
+        windows(height, width).map(move |window| window.map(start))
+    };
+    let starts: Vec<[usize; 4]> = (0..examples).flat_map(of_image).collect();
+    apply([images.into()], pooled(shape), |[images]| {
+        let mut output = vec![0.0; starts.len() * channels];
+        let mut which = vec![0; output.len()];
+        vectorized(
+            #[inline(always)]
+            || {
+                let outputs =
+                    output.chunks_exact_mut(channels).zip(which.chunks_exact_mut(channels));
+                for (window, (output, which)) in starts.iter().zip(outputs) {
+                    let pixels @ [a, b, c, d] = window.map(|start| &images[start..][..channels]);
+                    match pooling {
+                        Pooling::Max => maximum(pixels, output, which),
+                        Pooling::Mean => (0..channels)
+                            .for_each(|at| output[at] = 0.25 * ((a[at] + b[at]) + (c[at] + d[at]))),
+                    }
+                }
+            },
+        );
+        (output, move |pass: Pass<'_, 1>| [backward(&pass, pooling, &starts, &which)])
+    })
+}
+
+fn backward(pass: &Pass<'_, 1>, pooling: Pooling, starts: &[[usize; 4]], which: &[u8]) -> Vec<f32> {
+    let channels = which.len() / starts.len();
+    let mut of_images = vec![0.0; pass.inputs[0].len()];
+    vectorized(
+        #[inline(always)]
+        || {
+            let outputs = pass.gradient.chunks_exact(channels).zip(which.chunks_exact(channels));
+            for (window, (gradient, which)) in starts.iter().zip(outputs) {
+                // Backwards: of a pixel that counts twice, the first is the maximum.
+                for (pixel, start) in window.iter().enumerate().rev() {
+                    let to = &mut of_images[*start..][..channels];
+                    match pooling {
+                        Pooling::Max => route(gradient, which, pixel, to),
+                        Pooling::Mean => {
+                            to.iter_mut().zip(gradient).for_each(|(to, it)| *to += 0.25 * it);
+                        }
+                    }
+                }
+            }
+        },
+    );
+    of_images
+}
+
+pub(super) fn by_burn(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
+    let [_, height, width, _] = images.dims();
+    let (images, window) = (channels_first(images), [height.min(2), width.min(2)]);
+    channels_last(match pooling {
+        Pooling::Max => max_pool2d(images, MaxPoolOptions::new(window)),
+        Pooling::Mean => AvgPool2dConfig::new(window).init().forward(images),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kernels::comparison::{assert_same, drawn};
+    use burn::nn::Linear;
+
+    #[test]
+    fn outputs_and_gradients_are_those_of_burn() {
+        for [height, width] in [[4, 6], [5, 3], [1, 4], [5, 1], [1, 1]] {
+            for pooling in [Pooling::Max, Pooling::Mean] {
+                let images = drawn(4, [3, height, width, 35]);
+                let expected = || by_burn(images.clone(), pooling);
+                assert_same(|| pool(images.clone(), pooling), expected, &images, &None::<Linear>);
+            }
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! A GRU or LSTM layer over a whole sequence as one operation, with backpropagation through time.
+
+use super::exponential::{sigmoid, tanh};
+use super::operation::{Pass, apply, is_on_cpu};
+use super::product::{Matrix, multiply};
+use super::vector::{add, add_rows, vectorized};
+use burn::nn::Linear;
+use burn::tensor::{Tensor, activation};
+
+/// Added to an LSTM's forget gate, so that it starts open.
+const FORGET_BIAS: f32 = 1.0;
+
+/// A gradient that has decayed below this is dropped: subnormal numbers are slow on many CPUs.
+const VANISHED: f32 = 1e-25;
+
+/// The type of recurrent cell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cell {
+    /// Cho et al., Learning Phrase Representations using RNN Encoder-Decoder (EMNLP 2014), section
+    /// 2.3, with the reset gate applied after the product. Gates: reset, update, candidate.
+    Gru,
+    /// Hochreiter and Schmidhuber, Long Short-Term Memory (1997), with the forget gate of Gers et
+    /// al., Learning to Forget (2000). Gates: input, output, forget, candidate.
+    Lstm,
+}
+
+impl Cell {
+    /// How many values it computes for each unit.
+    pub(crate) fn gates(self) -> usize {
+        match self {
+            Self::Gru => 3,
+            Self::Lstm => 4,
+        }
+    }
+
+    /// The hidden state after each step of `sequence`; both are `[steps, examples, features]`. The
+    /// layers map a step, and the previous hidden state, to all gates.
+    pub(crate) fn run(self, layers: [&Linear; 2], sequence: Tensor<3>) -> Tensor<3> {
+        let [input, recurrent] = layers;
+        let biases = input.bias.as_ref().zip(recurrent.bias.as_ref());
+        let Some((input_bias, recurrent_bias)) = biases.filter(|_| is_on_cpu(&sequence)) else {
+            return self.unrolled(layers, sequence);
+        };
+        let ([steps, rows, inputs], [units, _]) = (sequence.dims(), recurrent.weight.dims());
+        let layer = Layer { cell: self, rows, inputs, units };
+        let operands = [
+            sequence.into(),
+            input.weight.val().into(),
+            input_bias.val().into(),
+            recurrent.weight.val().into(),
+            recurrent_bias.val().into(),
+        ];
+        apply(operands, [steps, rows, units], |inputs| {
+            let (hidden, saved) = layer.forward(inputs);
+            (hidden, move |pass: Pass<'_, 5>| layer.backward(pass, &saved))
+        })
+    }
+
+    /// The same in burn's operations.
+    fn unrolled(self, [input, recurrent]: [&Linear; 2], sequence: Tensor<3>) -> Tensor<3> {
+        let [units, _] = recurrent.weight.dims();
+        let mut hidden = Tensor::zeros([sequence.dims()[1], units], &sequence.device());
+        let mut cell = hidden.clone();
+        let gate = |gates: &Tensor<2>, at: usize| gates.clone().narrow(1, at * units, units);
+        let step = |step| {
+            let (input, recurrent) = (input.forward(step), recurrent.forward(hidden.clone()));
+            let sum = input.clone() + recurrent.clone();
+            let [first, second] = [0, 1].map(|at| activation::sigmoid(gate(&sum, at)));
+            hidden = match self {
+                Self::Gru => {
+                    let new = activation::tanh(gate(&input, 2) + first * gate(&recurrent, 2));
+                    new.clone() + second * (hidden.clone() - new)
+                }
+                Self::Lstm => {
+                    let forget = activation::sigmoid(gate(&sum, 2) + FORGET_BIAS);
+                    cell = forget * cell.clone() + first * activation::tanh(gate(&sum, 3));
+                    second * activation::tanh(cell.clone())
+                }
+            };
+            hidden.clone()
+        };
+        Tensor::stack(unbind(sequence).into_iter().map(step).collect(), 0)
+    }
+}
+
+/// The steps of a sequence. It is split in halves, since the gradient of a slice is as large as the
+/// tensor that it was cut from.
+fn unbind(sequence: Tensor<3>) -> Vec<Tensor<2>> {
+    match sequence.dims() {
+        [1, rows, features] => vec![sequence.reshape([rows, features])],
+        _ => sequence.chunk(2, 0).into_iter().flat_map(unbind).collect(),
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Layer {
+    cell: Cell,
+    rows: usize,
+    inputs: usize,
+    units: usize,
+}
+
+/// What the backward pass needs of one step.
+struct Step {
+    /// After their activations, `[rows, gates × units]`.
+    gates: Vec<f32>,
+    /// An LSTM's cell state, or the recurrent term of a GRU's candidate; `[rows, units]`.
+    inner: Vec<f32>,
+}
+
+impl Layer {
+    fn forward(self, operands: [&[f32]; 5]) -> (Vec<f32>, Vec<Step>) {
+        let [sequence, input_weight, input_bias, weight, bias] = operands;
+        let Self { cell, rows, inputs, units } = self;
+        let (width, size) = (bias.len(), rows * units);
+        let (input_weight, weight) = (Matrix::new(input_weight, width), Matrix::new(weight, width));
+        let mut hidden = Vec::with_capacity(sequence.len() / inputs * units);
+        let (mut state, mut saved) = (vec![0.0; size], Vec::<Step>::new());
+        let mut recurrent = vec![0.0; rows * width];
+        for input in sequence.chunks_exact(rows * inputs) {
+            let mut gates = input_bias.repeat(rows);
+            multiply(Matrix::new(input, inputs), input_weight, &mut gates, width, true);
+            if !saved.is_empty() {
+                multiply(Matrix::new(&state, units), weight, &mut recurrent, width, false);
+            }
+            let mut inner = saved.last().map_or_else(|| vec![0.0; size], |it| it.inner.clone());
+            let of_gates = gates.chunks_exact_mut(width).zip(recurrent.chunks_exact_mut(width));
+            let of_units = inner.chunks_exact_mut(units).zip(state.chunks_exact_mut(units));
+            vectorized(
+                #[inline(always)]
+                || {
+                    for ((gates, recurrent), (inner, state)) in of_gates.zip(of_units) {
+                        add(recurrent, bias);
+                        match cell {
+                            Cell::Gru => gru(gates, recurrent, inner, state),
+                            Cell::Lstm => lstm(gates, recurrent, inner, state),
+                        }
+                    }
+                },
+            );
+            hidden.extend_from_slice(&state);
+            saved.push(Step { gates, inner });
+        }
+        (hidden, saved)
+    }
+
+    fn backward(self, pass: Pass<'_, 5>, saved: &[Step]) -> [Vec<f32>; 5] {
+        let Pass { inputs: [sequence, input_weight, _, weight, bias], output, gradient, needed } =
+            pass;
+        let Self { cell, rows, inputs, units } = self;
+        let (width, size) = (bias.len(), rows * units);
+        let mut of_sequence = vec![0.0; if needed[0] { sequence.len() } else { 0 }];
+        let [mut of_input_weight, mut of_input_bias, mut of_weight, mut of_bias] =
+            [input_weight, bias, weight, bias].map(|it| vec![0.0; it.len()]);
+        let [input_weight, weight] =
+            [input_weight, weight].map(|it| Matrix::new(it, width).turned().to_vec());
+        let [zeros, mut of_hidden, mut of_cell] = [(); 3].map(|()| vec![0.0; size]);
+        let mut of_gates = vec![0.0; rows * width];
+        for (at, step) in saved.iter().enumerate().rev() {
+            let hidden = at.checked_sub(1).map_or(&*zeros, |it| &output[it * size..][..size]);
+            let before = match cell {
+                Cell::Gru => hidden,
+                Cell::Lstm => at.checked_sub(1).map_or(&zeros, |it| &saved[it].inner),
+            };
+            vectorized(
+                #[inline(always)]
+                || {
+                    for (sum, it) in of_hidden.iter_mut().zip(&gradient[at * size..]) {
+                        *sum = flushed(*sum + it);
+                    }
+                    let of_rows = of_gates.chunks_exact_mut(width);
+                    for (row, (to, gates)) in
+                        of_rows.zip(step.gates.chunks_exact(width)).enumerate()
+                    {
+                        let here = row * units..(row + 1) * units;
+                        let (inner, before) = (&step.inner[here.clone()], &before[here.clone()]);
+                        let (of_hidden, of_cell) =
+                            (&mut of_hidden[here.clone()], &mut of_cell[here]);
+                        match cell {
+                            Cell::Gru => gru_gradient(gates, inner, before, of_hidden, to),
+                            Cell::Lstm => {
+                                lstm_gradient(gates, inner, before, of_hidden, of_cell, to)
+                            }
+                        }
+                    }
+                },
+            );
+            let input = Matrix::new(&sequence[at * rows * inputs..][..rows * inputs], inputs);
+            let by_gate = Matrix::new(&of_gates, width);
+            multiply(input.turned(), by_gate, &mut of_input_weight, width, true);
+            add_rows(&mut of_input_bias, &of_gates);
+            if needed[0] {
+                let to = &mut of_sequence[at * rows * inputs..];
+                multiply(by_gate, Matrix::new(&input_weight, inputs), to, inputs, false);
+            }
+            if cell == Cell::Gru {
+                // The candidate's recurrent term passed through the reset gate.
+                for (to, gates) in of_gates.chunks_exact_mut(width).zip(step.gates.chunks(width)) {
+                    to[2 * units..].iter_mut().zip(gates).for_each(|(to, reset)| *to *= reset);
+                }
+                add_rows(&mut of_bias, &of_gates);
+            }
+            if at > 0 {
+                let by_gate = Matrix::new(&of_gates, width);
+                multiply(Matrix::new(hidden, units).turned(), by_gate, &mut of_weight, width, true);
+                let weight = Matrix::new(&weight, units);
+                multiply(by_gate, weight, &mut of_hidden, units, cell == Cell::Gru);
+            }
+        }
+        if cell == Cell::Lstm {
+            of_bias.clone_from(&of_input_bias);
+        }
+        [of_sequence, of_input_weight, of_input_bias, of_weight, of_bias]
+    }
+}
+
+#[inline(always)]
+fn flushed(gradient: f32) -> f32 {
+    if gradient.abs() < VANISHED { 0.0 } else { gradient }
+}
+
+#[inline(always)]
+fn split<const N: usize>(gates: &[f32], units: usize) -> [&[f32]; N] {
+    std::array::from_fn(|at| &gates[at * units..][..units])
+}
+
+/// One example's step: activates `gates`, which hold the input's term, and updates `hidden`.
+#[inline(always)]
+fn gru(gates: &mut [f32], recurrent: &[f32], term: &mut [f32], hidden: &mut [f32]) {
+    let units = hidden.len();
+    let (gates, new) = gates.split_at_mut(2 * units);
+    gates.iter_mut().zip(recurrent).for_each(|(gate, it)| *gate = sigmoid(*gate + it));
+    term.copy_from_slice(&recurrent[2 * units..]);
+    let (reset, update) = gates.split_at(units);
+    new.iter_mut().zip(reset).zip(&*term).for_each(|((new, reset), term)| *new += reset * term);
+    new.iter_mut().for_each(|new| *new = tanh(*new));
+    for ((hidden, new), update) in hidden.iter_mut().zip(&*new).zip(update) {
+        *hidden = new + update * (*hidden - new);
+    }
+}
+
+/// As [`gru`]; also updates `cell`.
+#[inline(always)]
+fn lstm(gates: &mut [f32], recurrent: &[f32], cell: &mut [f32], hidden: &mut [f32]) {
+    let units = hidden.len();
+    add(gates, recurrent);
+    let (gates, new) = gates.split_at_mut(3 * units);
+    gates[2 * units..].iter_mut().for_each(|forget| *forget += FORGET_BIAS);
+    gates.iter_mut().for_each(|gate| *gate = sigmoid(*gate));
+    new.iter_mut().for_each(|new| *new = tanh(*new));
+    let [input, output, forget] = split(gates, units);
+    for ((cell, forget), (input, new)) in cell.iter_mut().zip(forget).zip(input.iter().zip(&*new)) {
+        *cell = forget * *cell + input * new;
+    }
+    hidden.copy_from_slice(cell);
+    hidden.iter_mut().zip(output).for_each(|(hidden, output)| *hidden = output * tanh(*hidden));
+}
+
+/// Writes the gradients of the gates before their activations. `of_hidden` becomes the part of the
+/// previous hidden state's gradient that bypasses the gates.
+#[inline(always)]
+fn gru_gradient(
+    gates: &[f32],
+    term: &[f32],
+    before: &[f32],
+    of_hidden: &mut [f32],
+    to: &mut [f32],
+) {
+    let units = of_hidden.len();
+    let ([reset, update, new], term, before) =
+        (split(gates, units), &term[..units], &before[..units]);
+    let (of_reset, to) = to.split_at_mut(units);
+    let (of_update, to) = to.split_at_mut(units);
+    let of_new = &mut to[..units];
+    for at in 0..units {
+        let (dh, reset, update, new) = (of_hidden[at], reset[at], update[at], new[at]);
+        let dn = dh * (1.0 - update) * (1.0 - new * new);
+        of_new[at] = dn;
+        of_update[at] = dh * (before[at] - new) * update * (1.0 - update);
+        of_reset[at] = dn * term[at] * reset * (1.0 - reset);
+        of_hidden[at] = dh * update;
+    }
+}
+
+/// As [`gru_gradient`]. `of_cell` becomes the gradient of the previous cell state, `before`.
+#[inline(always)]
+fn lstm_gradient(
+    gates: &[f32],
+    cell: &[f32],
+    before: &[f32],
+    of_hidden: &[f32],
+    of_cell: &mut [f32],
+    to: &mut [f32],
+) {
+    let units = of_hidden.len();
+    let [input, output, forget, new] = split(gates, units);
+    let (cell, before, of_cell) = (&cell[..units], &before[..units], &mut of_cell[..units]);
+    let (of_input, to) = to.split_at_mut(units);
+    let (of_output, to) = to.split_at_mut(units);
+    let (of_forget, to) = to.split_at_mut(units);
+    let of_new = &mut to[..units];
+    for at in 0..units {
+        let (input, output, forget, new) = (input[at], output[at], forget[at], new[at]);
+        let (dh, squashed) = (of_hidden[at], tanh(cell[at]));
+        let dc = of_cell[at] + dh * output * (1.0 - squashed * squashed);
+        of_input[at] = dc * new * input * (1.0 - input);
+        of_output[at] = dh * squashed * output * (1.0 - output);
+        of_forget[at] = dc * before[at] * forget * (1.0 - forget);
+        of_new[at] = dc * input * (1.0 - new * new);
+        of_cell[at] = flushed(dc * forget);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kernels::comparison::{assert_same, drawn, linear};
+
+    #[test]
+    fn outputs_and_gradients_are_those_of_burn() {
+        for cell in [Cell::Gru, Cell::Lstm] {
+            for [steps, rows, inputs, units] in [[2, 1, 1, 1], [7, 5, 3, 4], [12, 9, 1, 37]] {
+                let (sequence, width) = (drawn(1, [steps, rows, inputs]), cell.gates() * units);
+                let module = [linear(2, inputs, width), linear(3, units, width)];
+                let found = || cell.run(module.each_ref(), sequence.clone());
+                let expected = || cell.unrolled(module.each_ref(), sequence.clone());
+                assert_same(found, expected, &sequence, &module);
+            }
+        }
+    }
+}
