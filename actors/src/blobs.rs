@@ -3,21 +3,30 @@
 //!
 //! A blob is written aside and renamed, so under a digest there is a whole blob or none. All
 //! calls read or write files: from a task, call them where blocking is allowed.
+//!
+//! A blob is a file, a recipe of shared chunks (large checkpoints), or a link to a user's shard.
 
 mod buffers;
+mod chunks;
 mod error;
 mod files;
+mod reader;
+mod recipe;
 mod stamps;
+mod streaming;
 mod unfinished;
 
 pub(crate) use buffers::Buffer;
 pub use error::BlobError;
+pub use reader::BlobReader;
+pub(crate) use recipe::{Chunk, Recipe};
 pub use unfinished::Unfinished;
 
 use buffers::Buffers;
+use chunks::{Chunks, Pins};
 use files::Files;
 use stamps::Stamps;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -32,6 +41,9 @@ const BUFFER_BYTES: usize = 32 << 20;
 #[derive(Debug)]
 pub struct BlobStore {
     files: Files,
+    chunks: Arc<Chunks>,
+    /// Keeps what has come of blobs that arrive as chunks.
+    incoming: Mutex<BTreeMap<Digest, Pins>>,
     /// What is being written so that it can be gone on with.
     under_way: Mutex<BTreeSet<Digest>>,
     /// Held by whoever removes a blob, so that none is removed that has just come anew.
@@ -45,20 +57,45 @@ impl BlobStore {
     /// # Errors
     /// `Full` or `Storage` if the folder cannot be created, read or cleaned.
     pub fn open(folder: &Path) -> Result<Self, BlobError> {
-        let files = Files::open(folder)?;
+        let store = Self::new(Files::open(folder)?, Chunks::new(folder, true));
+        for digest in store.list()? {
+            match store.recipe(&digest) {
+                Ok(recipe) => store.chunks.retain(&recipe.0),
+                Err(BlobError::Missing { .. }) => {}
+                Err(BlobError::Damaged { .. }) => drop(store.files.remove_recipe(&digest)),
+                Err(error) => return Err(error),
+            }
+        }
+        store.chunks.sweep();
+        Ok(store)
+    }
+
+    /// The store in `folder` for reading, while another process may have it open.
+    pub fn look(folder: &Path) -> Self {
+        Self::new(Files::at(folder), Chunks::new(folder, false))
+    }
+
+    fn new(files: Files, chunks: Arc<Chunks>) -> Self {
+        let (incoming, under_way, stamps) = Default::default();
         let buffers = Arc::new(Buffers::new(BUFFER_BYTES));
-        Ok(Self { files, under_way: Mutex::default(), stamps: Mutex::default(), buffers })
+        Self { files, chunks, incoming, under_way, stamps, buffers }
     }
 
     /// Whether the store in `folder`, which another process may have open, has a blob.
     pub fn exists_in(folder: &Path, digest: &Digest) -> bool {
-        files::path_in(folder, digest).is_file()
+        Self::look(folder).contains(digest)
     }
 
     /// The same store, with so many bytes of memory for all blobs that come to it bit by bit, or go.
     pub fn with_buffers(self, bytes: u64) -> Self {
         let buffers = Arc::new(Buffers::new(usize::try_from(bytes).unwrap_or(usize::MAX)));
         Self { buffers, ..self }
+    }
+
+    /// The same store, which keeps the unchanged parts of removed checkpoints for later ones.
+    pub(crate) fn with_chunk_cache(self) -> Self {
+        self.chunks.enable_cache();
+        self
     }
 
     /// Memory for one more blob on its way.
@@ -106,12 +143,35 @@ impl BlobStore {
         }
     }
 
+    /// Makes a file elsewhere a blob without copying it. The store never changes or removes that file,
+    /// and a reader must expect that another process has.
+    ///
+    /// # Errors
+    /// `Full` or `Storage`.
+    pub fn link(&self, path: &Path, digest: Digest) -> Result<(), BlobError> {
+        let target = path.canonicalize().map_err(|error| BlobError::from_io(path, error))?;
+        let mut stamps = self.stamps();
+        stamps.renew(digest);
+        let own = self.path(&digest);
+        let is_stored = own.is_file() && !own.is_symlink();
+        if is_stored || self.target(&digest).is_some_and(|it| it == target) {
+            return Ok(());
+        }
+        self.files.link(&digest, &target)
+    }
+
+    /// The file that a blob links to, if it is a link.
+    pub fn target(&self, digest: &Digest) -> Option<PathBuf> {
+        std::fs::read_link(self.path(digest)).ok()
+    }
+
     /// The bytes of a blob, verified.
     ///
     /// # Errors
     /// `Missing` if it is not here, `Damaged` if its bytes have another digest, `Storage`.
     pub fn get(&self, digest: &Digest) -> Result<Vec<u8>, BlobError> {
-        self.files.read(digest)
+        let mut bytes = Vec::with_capacity(self.len(digest)? as usize);
+        self.copy_to(digest, &mut bytes, self.folder()).map(|_| bytes)
     }
 
     /// Whether a blob is here with the bytes that it should have; holds only a part in memory.
@@ -119,18 +179,14 @@ impl BlobStore {
     /// # Errors
     /// `Storage`.
     pub fn is_whole(&self, digest: &Digest) -> Result<bool, BlobError> {
-        let (file, _) = match self.files.open_read(digest) {
-            Err(BlobError::Missing { .. }) => return Ok(false),
-            opened => opened?,
-        };
-        let mut hasher = blake3::Hasher::new();
-        let read = hasher.update_reader(file).map(|hasher| Digest(*hasher.finalize().as_bytes()));
-        let path = self.files.path(digest);
-        read.map(|found| found == *digest).map_err(|error| BlobError::from_io(&path, error))
+        match self.copy_to(digest, &mut std::io::sink(), self.folder()) {
+            Err(BlobError::Missing { .. } | BlobError::Damaged { .. }) => Ok(false),
+            copied => copied.map(|_| true),
+        }
     }
 
-    /// Opens a blob's file, to be read bit by bit, and returns its length in bytes. Nothing is
-    /// verified: that is for the one who puts the bytes together.
+    /// Opens a partition's file for random access, and returns its length in bytes. Nothing is
+    /// verified. A checkpoint may have no file: see [`BlobStore::reader`].
     ///
     /// # Errors
     /// `Missing` if it is not here, `Storage`.
@@ -143,7 +199,10 @@ impl BlobStore {
     /// # Errors
     /// `Missing` if it is not here, `Storage`.
     pub fn len(&self, digest: &Digest) -> Result<u64, BlobError> {
-        self.files.length(digest)
+        match self.files.length(digest) {
+            Err(BlobError::Missing { .. }) => self.recipe(digest).map(|recipe| recipe.bytes()),
+            length => length,
+        }
     }
 
     /// Lets a blob that is here survive a loss of power. Does not verify it.
@@ -151,6 +210,9 @@ impl BlobStore {
     /// # Errors
     /// `Missing` if it is not here, `Storage`.
     pub fn make_durable(&self, digest: &Digest) -> Result<(), BlobError> {
+        if let Ok(recipe) = self.recipe(digest) {
+            self.chunks.make_durable(&Pins::new(&self.chunks, recipe.0).chunks)?;
+        }
         self.files.make_durable(digest)
     }
 
@@ -193,7 +255,13 @@ impl BlobStore {
 
     fn remove_locked(&self, stamps: &mut Stamps, digest: &Digest) -> Result<bool, BlobError> {
         self.remove_unfinished(digest)?;
-        let removed = self.files.remove(digest)?;
+        self.incoming().remove(digest);
+        let recipe = self.recipe(digest).unwrap_or_default();
+        let removed = self.files.remove(digest)? | self.files.remove_recipe(digest)?;
+        self.chunks.release(&recipe.0);
+        if self.chunks.has_cached() && self.files.list()?.is_empty() {
+            self.chunks.clear_cache();
+        }
         stamps.remove(digest);
         Ok(removed)
     }
@@ -212,7 +280,8 @@ impl BlobStore {
     /// Removes what is left of blobs that nobody is at, for a disk that is full; returns whether
     /// there was any.
     fn clear_unfinished(&self) -> Result<bool, BlobError> {
-        let mut removed = false;
+        let mut removed = !std::mem::take(&mut *self.incoming()).is_empty();
+        removed |= self.chunks.clear_cache();
         for digest in self.files.unfinished()? {
             removed |= self.remove_unfinished(&digest)?;
         }
@@ -229,6 +298,14 @@ impl BlobStore {
         self.files.path(digest)
     }
 
+    /// A temporary folder on the store's disk. If the process dies, the next opening removes it.
+    ///
+    /// # Errors
+    /// What the system says.
+    pub fn scratch(&self) -> std::io::Result<tempfile::TempDir> {
+        tempfile::TempDir::with_prefix_in(files::UNFINISHED, self.folder())
+    }
+
     /// Where the store is.
     pub fn folder(&self) -> &Path {
         self.files.folder()
@@ -236,7 +313,7 @@ impl BlobStore {
 
     /// Whether a blob is on disk. Does not verify it.
     pub fn contains(&self, digest: &Digest) -> bool {
-        self.files.path(digest).is_file()
+        self.files.path(digest).is_file() || self.files.path_of_recipe(digest).is_file()
     }
 
     /// The digests of all blobs, ascending.
@@ -252,7 +329,7 @@ impl BlobStore {
     /// # Errors
     /// `Storage` if the folder cannot be read.
     pub fn bytes_used(&self) -> Result<u64, BlobError> {
-        Ok(self.files.list()?.into_values().sum())
+        Ok(self.files.list()?.into_values().sum::<u64>() + self.chunks.bytes_used())
     }
 
     /// Bytes free where the store lies; all there could be if the system does not tell.
@@ -262,6 +339,10 @@ impl BlobStore {
 
     fn stamps(&self) -> MutexGuard<'_, Stamps> {
         self.stamps.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn incoming(&self) -> MutexGuard<'_, BTreeMap<Digest, Pins>> {
+        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn under_way(&self) -> MutexGuard<'_, BTreeSet<Digest>> {

@@ -24,12 +24,15 @@ pub(crate) mod keys {
     pub(crate) const BACKS: &str = "backs";
     /// How many entries the node's journal has.
     pub(crate) const STORED: &str = "stored";
+    /// With how many voters it would bootstrap a cluster.
+    pub(crate) const VOTERS: &str = "voters";
     pub(crate) const PID: &str = "pid";
     pub(crate) const SLOTS: &str = "slots";
     pub(crate) const VERSION: &str = "version";
     /// The oldest and the newest protocol version that the node speaks.
     pub(crate) const PROTOCOL: &str = "protocol";
     pub(crate) const PROTOCOL_NEWEST: &str = "protocol_newest";
+    pub(crate) const DEVICE: &str = "device";
     pub(crate) const NUMERICS: &str = "numerics";
     pub(crate) const MEMORY: &str = "memory";
     pub(crate) const PROGRAMS: &str = "programs";

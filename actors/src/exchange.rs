@@ -57,7 +57,7 @@ type Outcome = Option<Result<u64, FetchError>>;
 /// A blob that is here now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fetched {
-    /// Bytes of the blob.
+    /// Bytes of the blob; if it was moved, without the chunks that were here already.
     pub bytes: u64,
     /// Whether it was moved for this call: not if it was here already, nor if it came by a
     /// transfer that another call had begun. So each transfer counts once.

@@ -28,7 +28,7 @@ pub enum HistoryError {
         error: DecodeError,
     },
     /// A record contradicts those before it.
-    #[error("the journal contradicts itself: {0}")]
+    #[error("the journal is inconsistent: {0}")]
     Contradiction(#[from] CatalogError),
 }
 
@@ -90,7 +90,7 @@ impl History {
         let history = Self { contents: Arc::clone(&contents), folded };
         tokio::spawn(async move {
             if let Err(error) = keep_folding(&journal, &contents, &told).await {
-                tracing::error!(%error, "the history ends");
+                tracing::error!(%error, "cannot replay the journal");
                 failed(error);
             }
         });
@@ -118,7 +118,7 @@ impl History {
     pub async fn clear(&self, journal: &Journal, term: Term) {
         let Some(useless) = self.change(Contents::take_useless) else { return };
         if let Err(error) = journal.clear(term, useless.clone()).await {
-            tracing::debug!(%error, "the journal keeps what is of no use");
+            tracing::debug!(%error, "cannot remove obsolete records from the journal");
             self.change(|contents| contents.superseded.give_back(useless.ranges));
         }
     }

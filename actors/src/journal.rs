@@ -23,8 +23,10 @@ mod machine;
 mod member;
 mod network;
 mod opening;
+mod pulse;
 mod raft;
 mod reading;
+mod runtime;
 mod snapshot;
 mod store;
 mod tables;
@@ -387,7 +389,12 @@ fn open_checked(path: &Path) -> Result<(Store, Recovery), JournalError> {
     let opening::Opened { database, torn } = opening::open(path)?;
     let entries = audit(path, &database)?;
     if let Some(torn) = &torn {
-        tracing::warn!(journal = %path.display(), entries, torn, "the journal was taken back");
+        tracing::warn!(
+            journal = %path.display(),
+            entries,
+            torn,
+            "recovered the journal to its last intact commit"
+        );
     }
     Ok((Store::new(path.to_owned(), database), Recovery { entries, torn }))
 }

@@ -18,13 +18,13 @@ pub(crate) struct Lead(Option<(Term, ActorRef<SchedulerMsg>)>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Unanswered {
     /// Another node leads, or none.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotHere,
     /// It has just stopped leading, and was not asked.
     #[error("the leader has just stepped down; try again")]
     SteppedDown,
     /// It has stopped leading before it answered.
-    #[error("the leader has stepped down before it answered")]
+    #[error("the leader stepped down before responding")]
     BrokenOff,
     /// Too few voters are there to record anything.
     #[error("the leader gets no response from the other voters")]

@@ -101,7 +101,7 @@ impl Leading {
     async fn prepare(&self) -> Option<SchedulerArgs> {
         let settled = self.settle().await;
         let (term, records) = settled
-            .inspect_err(|error| tracing::debug!(%error, "the lead does not come about"))
+            .inspect_err(|error| tracing::debug!(%error, "cannot establish leadership"))
             .ok()?;
         if !self.history.reach(records).await {
             return None;

@@ -16,7 +16,7 @@ use wallaby_core::ids::Digest;
 use wallaby_core::memory::{Shares, Ticket, TooLarge, Units};
 use wallaby_core::record::Blob;
 use wallaby_data::PartitionRows;
-use wallaby_train::{Progress, UnitError};
+use wallaby_train::{Cache, Cached, Progress, UnitError};
 
 /// How often a unit that waits for memory says that it does not hang, and looks whether it is to
 /// stop.
@@ -36,6 +36,8 @@ struct Held {
     units: Units,
     rows: BTreeMap<Digest, Arc<dyn PartitionRows>>,
     being_read: BTreeSet<Digest>,
+    /// Counted and evicted like idle rows.
+    cached: BTreeMap<Digest, Cached>,
 }
 
 /// Why a unit gets no room for its model.
@@ -52,7 +54,8 @@ impl Memory {
     pub fn new(bytes: u64, slots: u32) -> Arc<Self> {
         let shares = Shares::of(bytes);
         let units = Units::new(shares, slots as usize);
-        let held = Held { units, rows: BTreeMap::new(), being_read: BTreeSet::new() };
+        let (rows, being_read, cached) = Default::default();
+        let held = Held { units, rows, being_read, cached };
         Arc::new(Self { shares, held: Mutex::new(held), changed: Condvar::new() })
     }
 
@@ -134,10 +137,31 @@ impl Memory {
     }
 }
 
+impl Cache for Memory {
+    fn get(&self, key: Digest) -> Option<Cached> {
+        let mut held = self.held();
+        held.units.reuse(&key);
+        held.units.release(&key);
+        held.cached.get(&key).cloned()
+    }
+
+    fn put(&self, key: Digest, value: Cached, bytes: u64) {
+        let mut held = self.held();
+        held.units.forget(&key);
+        held.cached.remove(&key);
+        if let Some(gone) = held.units.bring(key, bytes) {
+            held.drop_rows(&gone);
+            held.units.release(&key);
+            held.cached.insert(key, value);
+        }
+    }
+}
+
 impl Held {
     fn drop_rows(&mut self, gone: &[Digest]) {
         for digest in gone {
             self.rows.remove(digest);
+            self.cached.remove(digest);
         }
     }
 }

@@ -42,6 +42,21 @@ fn a_partition_is_in_memory_once_and_read_from_its_file_if_it_does_not_fit() {
 }
 
 #[test]
+fn cached_values_count_against_the_budget_and_yield_to_models() {
+    let (memory, all) = memory();
+    let [first, second] = [1, 2].map(|it| Digest([it; 32]));
+    let found = |key| memory.get(key).map(|it| *it.downcast::<i32>().unwrap());
+    memory.put(first, Arc::new(1), all / 2);
+    memory.put(first, Arc::new(2), all / 2);
+    memory.put(second, Arc::new(3), all / 2);
+    assert_eq!((found(second), found(first)), (Some(3), Some(2)));
+    let _room = memory.room(all / 2, &Progress::default()).unwrap();
+    assert_eq!((found(second), found(first)), (None, Some(2)), "the least recently used goes");
+    memory.put(first, Arc::new(4), all);
+    assert_eq!((found(first), memory.held().units.bytes()), (None, all / 2));
+}
+
+#[test]
 fn a_partition_that_is_being_read_keeps_only_those_waiting_who_want_it() {
     let (memory, _) = memory();
     let reads = &AtomicU32::new(0);

@@ -60,13 +60,13 @@ pub enum NodeError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// Only another process gets rid of the threads of units that hang.
-    #[error("as many units hang as there are slots: the study must resume in another process")]
+    #[error("as many units have hung as there are slots: the study must resume in another process")]
     WornOut,
     /// Nobody answers.
     #[error(transparent)]
     Unanswered(#[from] Unanswered),
     /// There is another study of this name.
-    #[error("there is another study {0:?}: its study file, its seed or its data differs")]
+    #[error("a different study named {0:?} exists: its study file, seed or data differs")]
     NameTaken(String),
     /// Data that the study needs is missing.
     #[error("{0} parts of the study's data are missing")]
@@ -127,6 +127,7 @@ impl Node {
             numerics: args.numerics,
             capacity: args.capacity,
             blobs_a_letter: usize::MAX,
+            device: None,
         };
         let notes = UnitNotes::open(&args.running).map_err(died)?;
         let supervisor_args = SupervisorArgs {
@@ -185,7 +186,7 @@ impl Node {
             end = Activity::end(&mut self.activity) => match end {
                 End::WornOut => NodeError::WornOut,
                 End::Broken(why) => NodeError::Died(why),
-                End::Dismissed => NodeError::Died("its leader let it go".to_owned()),
+                End::Dismissed => NodeError::Died("the leader dismissed it".to_owned()),
             },
         }
     }
@@ -195,7 +196,7 @@ impl Node {
         let lead = self.studies.lead.borrow().clone();
         if lead.ask(Question::Settle).await.is_ok() {
             let drained = self.supervisor.drain_and_wait(Some(LAST_ORDERS)).await;
-            drained.unwrap_or_else(|error| tracing::warn!(%error, "the last orders take too long"));
+            drained.unwrap_or_else(|error| tracing::warn!(%error, "pending commands timed out"));
         }
         self.supervisor.stop(None);
     }
@@ -263,7 +264,7 @@ impl Studies {
         let mut folded = self.history.folded();
         while !self.history.read(|it| it.study(study).is_some_and(|it| rests(&it.study.phase))) {
             let changed = folded.changed().await;
-            changed.map_err(|_| NodeError::Died("its history has ended".to_owned()))?;
+            changed.map_err(|_| NodeError::Died("its journal replay has stopped".to_owned()))?;
         }
         Ok(())
     }

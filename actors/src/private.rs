@@ -41,3 +41,11 @@ pub fn create(path: &Path) -> io::Result<File> {
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     create(path)?.write_all(bytes)
 }
+
+/// Explains a failure to lock a folder. `flag` chooses another one.
+pub fn cannot_lock(error: &io::Error, flag: &str) -> io::Error {
+    io::Error::other(format!(
+        "its file system does not support file locks ({error}), without which two processes could \
+         corrupt it; choose a local folder with {flag}, or mount it with locks (Lustre: `-o flock`)"
+    ))
+}

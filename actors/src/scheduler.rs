@@ -144,7 +144,7 @@ impl Actor for Scheduler {
             }
             SchedulerMsg::Failed(error) => {
                 // Somebody else leads, or nobody: whoever does has everything that was durable.
-                tracing::warn!(%error, "this node leads no more");
+                tracing::warn!(%error, "this node is no longer the leader");
                 myself.stop(Some(error.to_string()));
                 return Ok(());
             }

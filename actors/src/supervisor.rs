@@ -239,7 +239,7 @@ impl SupervisorState {
         }
         let too_often = self.deaths.len() > DEATHS_MAX;
         if too_often {
-            let broken = format!("its actors die, the last one of: {why}");
+            let broken = format!("its actors keep crashing, most recently with: {why}");
             self.args.activity.send_modify(|activity| activity.broken = Some(broken));
         }
         too_often
@@ -259,7 +259,7 @@ impl SupervisorState {
             let term = args.term;
             match Actor::spawn_linked(None, Scheduler, *args, myself.get_cell()).await {
                 Ok((scheduler, _)) => {
-                    tracing::info!(term = term.0, "this node leads");
+                    tracing::info!(term = term.0, "this node is the leader");
                     ELECTIONS_WON.add(1);
                     self.scheduler = Some(scheduler.get_id());
                     self.args.lead.send_replace(Lead::of(term, scheduler));
@@ -344,7 +344,10 @@ impl SupervisorState {
 
     fn run(&mut self, study: StudyId, start: Box<Start>) -> Result<(), ActorProcessingErr> {
         let slot = start.attempt.slot;
-        let bench = self.prepared.remove(&(slot, study)).ok_or("what runs was prepared")?;
+        let bench = self
+            .prepared
+            .remove(&(slot, study))
+            .ok_or("a unit was started without being prepared")?;
         self.prepared.retain(|(other, _), _| *other != slot);
         let progress = Arc::new(Progress::default());
         self.progress.insert(slot, Arc::clone(&progress));
@@ -362,7 +365,7 @@ impl SupervisorState {
         myself: &ActorRef<SupervisorMsg>,
         slot: SlotId,
     ) -> Result<(), ActorProcessingErr> {
-        tracing::error!(slot = slot.index, "a unit hangs and is given up");
+        tracing::error!(slot = slot.index, "aborting a hung unit");
         if let Some(progress) = self.progress.remove(&slot) {
             progress.stop();
         }
@@ -442,7 +445,9 @@ fn copied(
     let fetched = outcome.map_err(|error| error.to_string())?;
     let stamp = if fetched.moved { blobs.stamp(&blob) } else { blobs.renew(&blob) };
     let moved = if fetched.moved { fetched.bytes } else { 0 };
-    stamp.map(|stamp| Copied { stamp, moved }).ok_or_else(|| "it was removed at once".to_owned())
+    stamp
+        .map(|stamp| Copied { stamp, moved })
+        .ok_or_else(|| "it was removed immediately".to_owned())
 }
 
 /// What it means for a unit that its state cannot be had.

@@ -43,7 +43,11 @@ impl UnitNotes {
     pub(crate) fn add(&self, study: StudyId, attempt: &Try) {
         let bytes = encode(&(study, *attempt), Format::NEWEST);
         if let Err(error) = private::write(&self.path(attempt), &bytes) {
-            tracing::warn!(%error, unit = %attempt.unit, "a unit runs without a note");
+            tracing::warn!(
+                %error,
+                unit = %attempt.unit,
+                "cannot write the crash marker of a unit; running it anyway"
+            );
         }
     }
 

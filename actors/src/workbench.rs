@@ -1,23 +1,26 @@
 //! What a trainer works with: the model family, the data, the device, the store of checkpoints.
 //! Turns the order to start a unit into a result or a failure, on the calling thread.
 
+mod checkpoints;
+mod inputs;
+
 use crate::blobs::{BlobError, BlobStore};
 use crate::fault::Faults;
-use crate::journal::format1;
 use crate::logs;
-use crate::memory::{Memory, NoRoom, Room, Rows};
+use crate::memory::{Memory, NoRoom, Room};
+use checkpoints::Streamed;
 use std::sync::Arc;
 use std::time::Instant;
 use wallaby_core::engine::Start;
-use wallaby_core::ids::Digest;
+use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::program::ProgramOutput;
-use wallaby_core::record::{Blob, Manifest};
+use wallaby_core::record::{Blob, Manifest, Shard};
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::{Failure, Metrics, Output, Step, Unit};
 use wallaby_core::value::Config;
-use wallaby_data::{OpenError, PartitionRows, Problem, open_partition};
+use wallaby_data::{PartitionRows, Problem};
 use wallaby_programs::Error as ProgramError;
-use wallaby_train::{Devices, Hosting, Progress, Registry, UnitError};
+use wallaby_train::{Devices, Family, Hosting, Progress, Registry, UnitError};
 
 /// Brings a partition to the store again, from where the data came from; an error says why not.
 pub type Source = dyn Fn(Digest) -> Result<(), String> + Send + Sync;
@@ -46,14 +49,31 @@ pub struct Workbench {
     pub hosting: Hosting,
 }
 
-/// What a unit gives.
-pub struct Computed {
-    /// The next state; `None` for a validation.
-    pub next: Option<Vec<u8>>,
-    /// In the units of the data file.
-    pub metrics: Metrics,
-    /// Set by commands and functions.
-    pub program: Option<ProgramOutput>,
+/// A model with all that it needs to compute.
+pub type Call<'a, T> =
+    &'a dyn Fn(&dyn Family, &wallaby_train::Unit<'_>, &dyn PartitionRows) -> Result<T, UnitError>;
+
+/// The data that a model is given.
+#[derive(Clone, Copy)]
+pub enum Input<'a> {
+    /// A partition in the store.
+    Stored(Blob),
+    /// Shards in the store.
+    Shards(&'a [Shard]),
+    /// Rows that are in no store.
+    Given(&'a dyn PartitionRows),
+}
+
+/// A model to compute with.
+struct Model<'a> {
+    config: &'a Config,
+    state: Option<Digest>,
+    /// Where that is, and where the next one goes.
+    states: &'a Arc<BlobStore>,
+    streamed: Arc<Streamed>,
+    hosting: Hosting,
+    part: [f64; 2],
+    unit_seed: Seed,
 }
 
 impl Workbench {
@@ -64,84 +84,130 @@ impl Workbench {
     /// Why it gave no result. A panic of the model is for the caller to catch.
     pub fn execute(&self, start: &Start, progress: &Progress) -> Result<Output, Failure> {
         let began = Instant::now();
-        let unit = start.attempt.unit;
-        self.faults.strike(&unit);
-        let hosting = self.hosting_of(&unit, start.attempt.slot.index, start.epochs);
+        self.faults.strike(&start.attempt.unit);
+        let hosting = self.hosting_of(start);
         if let Some(machine) = hosting.machine.as_ref().filter(|it| !it.has_resident(&hosting)) {
             machine.vacate(hosting.slot);
         }
-        // Before anything of it is in memory.
-        let _room = self.room(&unit, &start.config, progress)?;
-        let state = start.attempt.input.map(|digest| self.load_state(digest)).transpose()?;
-        let input = start.attempt.input.zip(state.as_deref());
-        let Computed { next, metrics, program } =
-            self.compute_in_room(&unit, &start.config, input, hosting, progress)?;
-        let (state, bytes) = match (next, input) {
-            (Some(next), _) => self.store_state(next, start.closes_epoch)?,
-            (None, Some((digest, bytes))) => (digest, bytes.len() as u64),
-            (None, None) => return Err(untrained()),
-        };
-        Ok(Output {
+        let output = self.execute_in(&self.blobs, start, progress)?;
+        Ok(Output { millis: began.elapsed().as_millis() as u64, ..output })
+    }
+
+    /// Computes a unit whose checkpoints are in `states`. Metrics are in the units of the data file.
+    ///
+    /// # Errors
+    /// As [`Workbench::execute`].
+    pub fn execute_in(
+        &self,
+        states: &Arc<BlobStore>,
+        start: &Start,
+        progress: &Progress,
+    ) -> Result<Output, Failure> {
+        let (unit, state) = (start.attempt.unit, start.attempt.input);
+        let streamed = Streamed::new(states, state, start.closes_epoch);
+        let model = |unit_seed| Model {
+            config: &start.config,
             state,
-            bytes,
-            metrics,
-            millis: began.elapsed().as_millis() as u64,
-            program: program.map(Box::new),
-        })
+            states,
+            streamed: Arc::clone(&streamed),
+            hosting: self.hosting_of(start),
+            part: self.part(&unit),
+            unit_seed,
+        };
+        let input = self.input_of(unit.step)?;
+        let ((state, bytes), mut metrics, program) = match unit.step {
+            Step::Train(id) => {
+                let model = model(Seed::of_unit(self.seed, unit.trial, unit.epoch, id));
+                let train: Call<'_, _> = &|family, unit, rows| family.train_with_output(unit, rows);
+                let ((trained, program), _room) = self.call(model, input, progress, train)?;
+                let (kept, bytes) = (streamed.outcome().kept, trained.state.len() as u64);
+                let store = || {
+                    states.put_whole_state(&trained.state, start.closes_epoch).map(|it| (it, bytes))
+                };
+                let stored =
+                    kept.map_or_else(store, Ok).map_err(|error| storage_failure(&error))?;
+                (stored, trained.metrics, program)
+            }
+            Step::Validate => {
+                let state = state.ok_or_else(untrained)?;
+                let bytes = states.len(&state).map_err(|error| state_failure(state, &error))?;
+                let model = model(Seed::of_trial(self.seed, unit.trial).child("validation"));
+                let machine = model.hosting.machine.as_ref();
+                let holds_slot = machine.is_some_and(|it| it.has_resident(&model.hosting));
+                let validate: Call<'_, _> = &|family, unit, rows| family.validate(unit, rows);
+                let (metrics, _) = self.call(model, input, progress, validate)?;
+                let warnings = std::mem::take(&mut streamed.outcome().warnings);
+                let program = ProgramOutput { holds_slot, warnings, ..ProgramOutput::default() };
+                (
+                    (state, bytes),
+                    metrics,
+                    Some(program).filter(|it| *it != ProgramOutput::default()),
+                )
+            }
+        };
+        self.problem.restore_metrics(&mut metrics);
+        Ok(Output { state, bytes, metrics, millis: 0, program: program.map(Box::new) })
     }
 
-    fn hosting_of(&self, unit: &Unit, slot: u32, epochs: Option<u32>) -> Hosting {
-        let log = self.hosting.log.as_ref().map(|folder| logs::file_of(folder, unit.trial));
-        Hosting { log, trial: unit.trial.0, slot, epochs, ..self.hosting.clone() }
-    }
-
-    /// Computes a unit from the state it starts from (digest and bytes): the next state, `None`
-    /// for a validation, and the metrics, in the units of the data file.
+    /// Asks the trained model of a trial, outside any unit.
     ///
     /// # Errors
     /// As [`Workbench::execute`].
-    pub fn compute(
+    pub fn ask<T>(
         &self,
-        unit: &Unit,
-        config: &Config,
-        input: Option<(Digest, &[u8])>,
-        progress: &Progress,
-    ) -> Result<(Option<Vec<u8>>, Metrics), Failure> {
-        self.compute_within(None, unit, config, input, progress).map(|it| (it.next, it.metrics))
+        (trial, config, state): (TrialId, &Config, Digest),
+        hosting: Hosting,
+        input: Input<'_>,
+        ask: Call<'_, T>,
+    ) -> Result<T, Failure> {
+        let model = Model {
+            config,
+            state: Some(state),
+            states: &self.blobs,
+            streamed: Streamed::new(&self.blobs, Some(state), false),
+            hosting: Hosting { trial: trial.0, log: None, ..hosting },
+            part: [0.0, 1.0],
+            unit_seed: Seed::of_trial(self.seed, trial).child("prediction"),
+        };
+        self.call(model, input, &Progress::default(), ask).map(|(answer, _)| answer)
     }
 
-    /// The same, for a trial with a budget of `epochs`.
+    /// The metrics of such a model on the test set; `None` if the study has none.
     ///
     /// # Errors
     /// As [`Workbench::execute`].
-    pub fn compute_within(
+    pub fn test(
         &self,
-        epochs: Option<u32>,
-        unit: &Unit,
-        config: &Config,
-        input: Option<(Digest, &[u8])>,
-        progress: &Progress,
-    ) -> Result<Computed, Failure> {
-        let _room = self.room(unit, config, progress)?;
-        self.compute_in_room(unit, config, input, self.hosting_of(unit, 0, epochs), progress)
+        model: (TrialId, &Config, Digest),
+        hosting: Hosting,
+    ) -> Result<Option<Metrics>, Failure> {
+        let Some(blob) = self.manifest.test else { return Ok(None) };
+        let input =
+            self.manifest.shards.as_ref().map_or(Input::Stored(blob), |it| Input::Shards(&it.test));
+        let mut metrics =
+            self.ask(model, hosting, input, &|family, unit, rows| family.validate(unit, rows))?;
+        self.problem.restore_metrics(&mut metrics);
+        Ok(Some(metrics))
     }
 
-    /// Waits until there is memory for the model of a unit; while the result lives, it is the unit's.
-    fn room(&self, unit: &Unit, config: &Config, progress: &Progress) -> Result<Room, Failure> {
-        let rows = self.blob_of(unit.step)?.rows;
-        self.room_for(config, rows, progress)
+    fn hosting_of(&self, start: &Start) -> Hosting {
+        let Unit { trial, epoch, .. } = start.attempt.unit;
+        Hosting {
+            log: self.hosting.log.as_ref().map(|folder| logs::file_of(folder, trial)),
+            trial: trial.0,
+            slot: start.attempt.slot.index,
+            epoch: epoch.0,
+            epochs: start.epochs,
+            history: start.history.clone(),
+            ..self.hosting.clone()
+        }
     }
 
     /// Waits until there is memory for a model of this configuration that works on so many rows.
     ///
     /// # Errors
     /// There will never be enough, or the configuration makes no model.
-    pub fn room_for(
-        &self,
-        config: &Config,
-        rows: u64,
-        progress: &Progress,
-    ) -> Result<Room, Failure> {
+    fn room_for(&self, config: &Config, rows: u64, progress: &Progress) -> Result<Room, Failure> {
         let (family, config) = self.families.of(config).map_err(|error| failure(error, None))?;
         let needed = family.memory(&config, &self.problem, self.devices.kind(), rows);
         let needed = needed.map_err(|error| failure(error, None))?;
@@ -151,51 +217,61 @@ impl Workbench {
         })
     }
 
-    fn compute_in_room(
+    /// Also returns the model's memory, which its result may still take.
+    fn call<T>(
         &self,
-        unit: &Unit,
-        config: &Config,
-        input: Option<(Digest, &[u8])>,
-        mut hosting: Hosting,
+        model: Model<'_>,
+        input: Input<'_>,
         progress: &Progress,
-    ) -> Result<Computed, Failure> {
-        let blob = self.blob_of(unit.step)?;
-        let partition = self.rows(blob)?;
-        let failed = |error| failure(error, input.map(|(digest, _)| digest));
-        let (family, config) = self.families.of(config).map_err(failed)?;
-        let part = self.part(unit);
-        hosting.rows = Some(self.blobs.path(&blob.digest));
-        let work = |unit_seed| wallaby_train::Unit {
+        call: Call<'_, T>,
+    ) -> Result<(T, Room), Failure> {
+        let Model { config, state, states, streamed, mut hosting, part, unit_seed } = model;
+        let count = match input {
+            Input::Stored(blob) => blob.rows,
+            Input::Shards(_) => 0,
+            Input::Given(rows) => rows.rows() as u64,
+        };
+        // Before anything of it is in memory.
+        let room = self.room_for(config, count, progress)?;
+        let (family, config) = self.families.of(config).map_err(|error| failure(error, state))?;
+        let streams = family.program().is_some() && !family.reads_own_data();
+        hosting.checkpoints = streams.then(|| Arc::clone(&streamed) as _);
+        let load = |state| states.get(&state).map_err(|error| state_failure(state, &error));
+        let bytes = state.filter(|_| !streams).map(load).transpose()?;
+        let (stored, targets);
+        let (rows, partition): (&dyn PartitionRows, _) = match input {
+            Input::Stored(blob) => {
+                (stored, hosting.rows) = (self.rows(blob)?, Some(self.blobs.path(&blob.digest)));
+                (&*stored, Some(blob.digest))
+            }
+            Input::Shards(shards) => {
+                hosting.shards = Some(self.verified(shards, progress)?);
+                targets = self.targets(shards)?;
+                (&targets, None)
+            }
+            Input::Given(rows) => (rows, None),
+        };
+        let unit = wallaby_train::Unit {
             config: &config,
             problem: &self.problem,
             part,
-            trial_seed: Seed::of_trial(self.seed, unit.trial),
+            trial_seed: Seed::of_trial(self.seed, TrialId(hosting.trial)),
             unit_seed,
-            state: input.map(|(_, bytes)| bytes),
-            partition: Some(blob.digest),
+            state: bytes.as_deref(),
+            partition,
+            cache: Some(&*self.memory),
             device: self.devices.of_slot(hosting.slot),
             progress,
             hosting: &hosting,
         };
-        let (next, mut metrics, program) = match unit.step {
-            Step::Train(id) => {
-                let seed = Seed::of_unit(self.seed, unit.trial, unit.epoch, id);
-                let (trained, program) =
-                    family.train_with_output(&work(seed), &*partition).map_err(failed)?;
-                (Some(trained.state), trained.metrics, program)
-            }
-            Step::Validate if input.is_none() => return Err(untrained()),
-            Step::Validate => {
-                let seed = Seed::of_trial(self.seed, unit.trial).child("validation");
-                let holds_slot =
-                    hosting.machine.as_ref().is_some_and(|it| it.has_resident(&hosting));
-                let program =
-                    holds_slot.then(|| ProgramOutput { holds_slot, ..ProgramOutput::default() });
-                (None, family.validate(&work(seed), &*partition).map_err(failed)?, program)
-            }
-        };
-        self.problem.restore_metrics(&mut metrics);
-        Ok(Computed { next, metrics, program })
+        let result = call(family, &unit, rows);
+        if let Input::Shards(shards) = input {
+            // Neither a result nor an error counts if a shard has changed meanwhile.
+            shards.iter().try_for_each(|shard| self.check(shard)).map_err(Failure::DataUnusable)?;
+        }
+        let failed =
+            |error| streamed.outcome().failure.take().unwrap_or_else(|| failure(error, state));
+        Ok((result.map_err(failed)?, room))
     }
 
     /// Which part of its training a unit is, in epochs, if the trial visits the partitions in their
@@ -210,77 +286,25 @@ impl Workbench {
         [visited, visited + 1].map(|visited| epochs + f64::from(visited) / f64::from(partitions))
     }
 
-    fn load_state(&self, state: Digest) -> Result<Vec<u8>, Failure> {
-        self.blobs.get(&state).map_err(|error| match error {
-            BlobError::Missing { .. } | BlobError::Damaged { .. } => {
-                Failure::StateUnusable { state, detail: error.to_string() }
-            }
-            error => storage_failure(&error),
-        })
-    }
-
-    fn store_state(&self, state: Vec<u8>, durable: bool) -> Result<(Digest, u64), Failure> {
-        let bytes = state.len() as u64;
-        match self.blobs.put(state, durable) {
-            Ok(digest) => Ok((digest, bytes)),
-            Err(error) => Err(storage_failure(&error)),
-        }
-    }
-
     /// Where the rows are that a step works on.
-    fn blob_of(&self, step: Step) -> Result<Blob, Failure> {
-        let blob = match step {
-            Step::Train(id) => self.manifest.partitions.get(id.0 as usize).copied(),
-            Step::Validate => Some(self.manifest.validation),
-        };
-        blob.ok_or_else(|| Failure::DataUnusable(format!("there is no {step}")))
-    }
-
-    /// The rows of a part of the data; one that is damaged or gone is made again from its source.
-    ///
-    /// # Errors
-    /// The source is gone as well, or the store fails.
-    pub fn rows(&self, blob: Blob) -> Result<Rows, Failure> {
-        self.memory.rows(blob, |hold| {
-            let damage = match self.open(blob.digest, hold) {
-                Ok(rows) => return Ok(rows),
-                Err(Unopened::Store(error)) => return Err(storage_failure(&error)),
-                Err(Unopened::Damaged(damage)) => damage,
-            };
-            let digest = blob.digest;
-            tracing::warn!(%digest, damage, "a partition is read from its source again");
-            let unusable = |why: &str| Failure::DataUnusable(format!("{damage}; {why}"));
-            (self.source)(digest).map_err(|why| unusable(&why))?;
-            self.open(digest, hold).map_err(|error| match error {
-                Unopened::Store(error) => storage_failure(&error),
-                Unopened::Damaged(again) => unusable(&again),
-            })
-        })
-    }
-
-    fn open(&self, digest: Digest, hold: bool) -> Result<Box<dyn PartitionRows>, Unopened> {
-        let (file, _) = self.blobs.open_read(&digest).map_err(|error| match error {
-            BlobError::Missing { .. } => Unopened::Damaged(error.to_string()),
-            error => Unopened::Store(error),
-        })?;
-        open_partition(file, digest.0, hold).or_else(|error| {
-            match (format1::partition(&self.blobs, &digest), error) {
-                (Some(rows), _) => Ok(Box::new(rows) as Box<dyn PartitionRows>),
-                (None, OpenError::Unreadable(source)) => {
-                    let path = digest.to_string().into();
-                    Err(Unopened::Store(BlobError::Storage { path, source }))
-                }
-                (None, error) => Err(Unopened::Damaged(format!("blob {digest}: {error}"))),
-            }
-        })
+    fn input_of(&self, step: Step) -> Result<Input<'_>, Failure> {
+        let first = self.manifest.blobs_of(step).next().copied();
+        let first = first.ok_or_else(|| Failure::DataUnusable(format!("there is no {step}")))?;
+        Ok(self
+            .manifest
+            .shards
+            .as_ref()
+            .map_or(Input::Stored(first), |it| Input::Shards(it.of(step))))
     }
 }
 
-/// Why a partition of the store cannot be opened.
-enum Unopened {
-    /// It is gone or damaged, in words: there may be another copy.
-    Damaged(String),
-    Store(BlobError),
+fn state_failure(state: Digest, error: &BlobError) -> Failure {
+    match error {
+        BlobError::Missing { .. } | BlobError::Damaged { .. } => {
+            Failure::StateUnusable { state, detail: error.to_string() }
+        }
+        error => storage_failure(error),
+    }
 }
 
 /// A full disk is waited for, a broken one is not.
@@ -292,7 +316,7 @@ fn storage_failure(error: &BlobError) -> Failure {
 }
 
 fn untrained() -> Failure {
-    refused("an untrained state is not validated")
+    refused("cannot validate an untrained state")
 }
 
 fn refused(why: impl std::fmt::Display) -> Failure {

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::FORMAT;
-use wallaby_core::record::{Creation, Entry, Record};
+use wallaby_core::record::{Creation, Entry, Manifest, Record};
 use wallaby_links::peers::Peers;
 
 /// How long a node may take to say what a study is made of.
@@ -85,8 +85,12 @@ impl Workbenches {
             let benches = self.made.lock().unwrap_or_else(PoisonError::into_inner);
             benches.values().cloned().collect()
         };
-        let data = benches.iter().flat_map(|bench| &bench.manifest.partitions);
-        data.filter(|blob| self.blobs.contains(&blob.digest)).count()
+        let here = |manifest: &Manifest| {
+            let is_here =
+                |at: &usize| manifest.partition(*at).all(|it| self.blobs.contains(&it.digest));
+            (0..manifest.partitions.len()).filter(is_here).count()
+        };
+        benches.iter().map(|bench| here(&bench.manifest)).sum()
     }
 
     fn known(&self, study: StudyId) -> Option<Arc<Workbench>> {
@@ -124,12 +128,12 @@ impl Workbenches {
                 let answer = asked.await.map_err(|error| error.to_string())?;
                 match Entry::decode(&answer.body).map(|entry| entry.record) {
                     Ok(Record::StudyCreated(creation)) => Ok(*creation),
-                    Ok(_) => Err(format!("{address} sent another record")),
+                    Ok(_) => Err(format!("{address} sent an unexpected record")),
                     Err(error) => Err(format!("{address}: {error}")),
                 }
             });
         }
-        let mut said = "nobody is there".to_owned();
+        let mut said = "no node is reachable".to_owned();
         while let Some(answered) = asking.join_next().await {
             match answered.map_err(|error| error.to_string()).flatten() {
                 Ok(creation) => return Ok(creation),

@@ -188,7 +188,7 @@ impl Gossip {
             .name("gossip".to_owned())
             .spawn(move || worker::run(setup, orders, ready, end))
             .map_err(|error| GossipError::Start(error.to_string()))?;
-        let died = |_| GossipError::Start("its thread ended at once".to_owned());
+        let died = |_| GossipError::Start("its thread exited immediately".to_owned());
         started.await.map_err(died)??;
         Ok(Gossip { commands, shared, local_address, ended })
     }
@@ -198,7 +198,7 @@ impl Gossip {
     /// key `address`. The key `state` with the value `left` says that the node leaves.
     pub fn set(&self, key: &str, value: String) {
         if let Err(problem) = acceptable(key, &value) {
-            warn!(key, "refused to gossip a value: {problem}");
+            warn!(key, "cannot gossip a value: {problem}");
             return;
         }
         let _ = self.commands.send(Command::Set(key.to_owned(), value));
@@ -237,7 +237,7 @@ impl Gossip {
     pub async fn leave(self) {
         let _ = self.commands.send(Command::Leave);
         if tokio::time::timeout(LEAVE, self.ended).await.is_err() {
-            warn!("gossip did not end within {} s", LEAVE.as_secs());
+            warn!("gossip did not stop within {} s", LEAVE.as_secs());
         }
     }
 }

@@ -193,7 +193,7 @@ impl Peers {
         };
         match self.send(address, again()?).await {
             Err(LinkError::Broken { detail, .. }) if method.is_idempotent() => {
-                tracing::debug!(address, after = ?start.elapsed(), "sending again: {detail}");
+                tracing::debug!(address, after = ?start.elapsed(), "retrying: {detail}");
                 self.send(address, again()?).await
             }
             answer => answer,
@@ -250,7 +250,7 @@ async fn check(address: &str, answer: Response<Incoming>) -> Result<Response<Inc
     }
     let words = words(address, answer).await;
     if !ours || status == StatusCode::UPGRADE_REQUIRED {
-        let other = |theirs| format!("it speaks {theirs}, this program {}", Protocols::own());
+        let other = |theirs| format!("it uses {theirs}, this binary uses {}", Protocols::own());
         let words = agreed.err().map_or(words, other);
         return Err(LinkError::OtherProtocol { address: address.to_owned(), words });
     }

@@ -174,7 +174,7 @@ async fn a_body_of_another_length_or_that_stops_is_an_error() {
     assert!(error.to_string().contains("the body ends 3 bytes too early"), "{error}");
     let long = Chunks(vec![Some(b"abc"), Some(b"de")]);
     let error = peers.put(&address, "/put", 4, long, PATIENCE).await.unwrap_err();
-    assert!(error.to_string().contains("longer than was said"), "{error}");
+    assert!(error.to_string().contains("longer than its declared length"), "{error}");
     let stuck = Chunks(vec![Some(b"abc"), None]);
     let idle = Duration::from_millis(50);
     let error = peers.put(&address, "/put", 6, stuck, idle).await.unwrap_err();
@@ -217,7 +217,7 @@ async fn another_protocol_is_named() {
         }
     });
     let peers = Peers::new(identity);
-    for words in ["it speaks protocol 9", "it speaks no protocol version"] {
+    for words in ["it uses protocol 9", "it uses no protocol version"] {
         let error = peers.get(&address, "/").await.unwrap_err();
         assert!(matches!(error, LinkError::OtherProtocol { .. }), "{error:?}");
         assert!(error.to_string().contains(words), "{error}");

@@ -192,7 +192,7 @@ async fn garbage_is_refused_and_does_no_harm() {
         rest(&mut stream).await;
     }
     let line = log.line("rejected").await;
-    assert!(line.contains("it speaks something else than TLS 1.3"), "{line}");
+    assert!(line.contains("it does not use TLS 1.3"), "{line}");
     assert_eq!(node.hello().await.unwrap(), "hello");
 }
 
@@ -240,7 +240,7 @@ async fn another_protocol_is_answered_with_both_versions() {
             let answer = rest(&mut stream).await;
             assert!(answer.starts_with("HTTP/1.1 426"), "{answer}");
             assert!(answer.contains("\r\nwallaby-protocol: 1\r\n"), "{answer}");
-            let words = format!("the request names {spoken}, this node speaks protocol {PROTOCOL}");
+            let words = format!("the request uses {spoken}, this node uses protocol {PROTOCOL}");
             assert!(answer.contains(&words), "{answer}");
         }
     }

@@ -1,6 +1,7 @@
 //! The protocol versions that a node or client speaks, and how two peers agree on one.
 //!
-//! Protocol 1 carries format 2, protocol 2 carries format 3. Peers announce a range and use the
+//! Protocol 1 carries format 2, protocol 2 carries format 3, and protocol 3 adds shards and the
+//! epoch's context for user code. Peers announce a range and use the
 //! newest version that both speak, so a cluster can be upgraded one node at a time.
 
 use http::HeaderMap;
@@ -27,7 +28,7 @@ pub struct Protocols {
 
 impl Protocols {
     /// What this build implements.
-    pub const SUPPORTED: Self = Self { oldest: 1, newest: 2 };
+    pub const SUPPORTED: Self = Self { oldest: 1, newest: 3 };
 
     /// What this process announces.
     pub fn own() -> Self {
@@ -90,8 +91,8 @@ mod tests {
         let agreed = |oldest, newest| Protocols::SUPPORTED.agree(Protocols::parse(oldest, newest)?);
         assert_eq!(agreed(Some("1"), None), Some(1));
         assert_eq!(agreed(Some("1"), Some("2")), Some(2));
-        assert_eq!(agreed(Some("2"), Some("7")), Some(2));
-        assert_eq!(agreed(Some("3"), Some("7")), None);
+        assert_eq!(agreed(Some("2"), Some("7")), Some(3));
+        assert_eq!(agreed(Some("4"), Some("7")), None);
         assert_eq!(agreed(Some("2"), Some("1")), None);
         assert_eq!(agreed(None, Some("2")), None);
     }

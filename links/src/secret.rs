@@ -80,7 +80,7 @@ impl Secret {
         if is_open(path).unwrap_or(false) {
             tracing::warn!(
                 path = %path.display(),
-                "the cluster secret may be read by others than its owner; chmod 600 helps"
+                "the cluster secret is readable by other users; restrict it with chmod 600"
             );
         }
         Ok(Self(secret))
@@ -128,7 +128,7 @@ fn parse(text: &str) -> Result<[u8; SECRET_BYTES], String> {
         return Err("nothing".to_owned());
     }
     if let Some(place) = digits.chars().position(|digit| !digit.is_ascii_hexdigit()) {
-        return Err(format!("something else at character {}", place + 1));
+        return Err(format!("a non-hex character at position {}", place + 1));
     }
     let bytes = blake3::Hash::from_hex(digits);
     bytes.map(Into::into).map_err(|_| format!("{} hex digits", digits.len()))
@@ -208,9 +208,9 @@ mod tests {
             ("abc", "3 hex digits"),
             (&"f".repeat(63), "63 hex digits"),
             (&"f".repeat(65), "65 hex digits"),
-            ("0123 4567", "something else at character 5"),
-            ("hunter2", "something else at character 1"),
-            ("déadbeef", "something else at character 2"),
+            ("0123 4567", "a non-hex character at position 5"),
+            ("hunter2", "a non-hex character at position 1"),
+            ("déadbeef", "a non-hex character at position 2"),
         ] {
             let error = Secret::from_hex(text).unwrap_err().to_string();
             assert_eq!(error, format!("a cluster secret is 64 hex digits, not {found}"));

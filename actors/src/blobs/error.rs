@@ -26,7 +26,7 @@ pub enum BlobError {
         found: Digest,
     },
     /// Bytes that came in are not those of the blob they were announced as; none were kept.
-    #[error("{bytes} bytes came as blob {expected}, but their digest is {found}")]
+    #[error("received {bytes} bytes for blob {expected}, but their digest is {found}")]
     Mismatch {
         /// The digest they were to have.
         expected: Digest,
@@ -36,7 +36,7 @@ pub enum BlobError {
         bytes: u64,
     },
     /// Somebody else in this process is writing the blob.
-    #[error("blob {digest} is being written already")]
+    #[error("blob {digest} is already being written")]
     Busy {
         /// The blob.
         digest: Digest,

@@ -2,11 +2,13 @@
 //! Keeps nothing in memory but which of its folders are known to survive a loss of power.
 
 use super::error::BlobError;
+use super::recipe::Recipe;
 use crate::private;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -15,7 +17,10 @@ use wallaby_core::ids::Digest;
 /// How many digits of a digest name the folder.
 const FOLDER_DIGITS: usize = 2;
 /// How the name of a file begins that is not a blob yet.
-const UNFINISHED: &str = ".unfinished-";
+pub(super) const UNFINISHED: &str = ".unfinished-";
+
+/// The extension of a blob that is stored as a [`Recipe`].
+const RECIPE: &str = "chunks";
 
 /// The files of a blob store.
 #[derive(Debug)]
@@ -26,7 +31,7 @@ pub(super) struct Files {
 }
 
 /// The file of a blob in the store at `root`.
-pub(super) fn path_in(root: &Path, digest: &Digest) -> PathBuf {
+fn path_in(root: &Path, digest: &Digest) -> PathBuf {
     let digits = digest.to_string();
     let (folder, name) = digits.split_at(FOLDER_DIGITS);
     root.join(folder).join(name)
@@ -41,11 +46,12 @@ impl Files {
         if is_writable {
             sync_folder(parent.unwrap_or(Path::new(".")))?;
         }
-        let files = Self {
-            root: root.to_owned(),
-            writes: AtomicU64::new(0),
-            durable_folders: Mutex::default(),
-        };
+        let files = Self::at(root);
+        for name in names_in(root)?.iter().filter(|it| it.to_string_lossy().starts_with(UNFINISHED))
+        {
+            // The working folder of a worker that a loss of power has ended.
+            let _ = fs::remove_dir_all(root.join(name));
+        }
         files.visit(|_, name, path| match name.to_str() {
             Some(name) if name.starts_with(UNFINISHED) && is_writable => {
                 remove_if_there(path).map(drop)
@@ -53,6 +59,53 @@ impl Files {
             _ => Ok(()),
         })?;
         Ok(files)
+    }
+
+    /// Touches nothing.
+    pub(super) fn at(root: &Path) -> Self {
+        Self { root: root.to_owned(), writes: AtomicU64::new(0), durable_folders: Mutex::default() }
+    }
+
+    pub(super) fn path_of_recipe(&self, digest: &Digest) -> PathBuf {
+        self.path(digest).with_extension(RECIPE)
+    }
+
+    pub(super) fn read_recipe(&self, digest: &Digest) -> Result<Recipe, BlobError> {
+        let path = self.path_of_recipe(digest);
+        let bytes = fs::read(&path).map_err(|error| missing_or_io(digest, &path, error))?;
+        let damaged = || BlobError::Damaged { path, expected: *digest, found: Digest::of(&bytes) };
+        Recipe::decode(&bytes).ok_or_else(damaged)
+    }
+
+    pub(super) fn write_recipe(&self, digest: &Digest, recipe: &Recipe) -> Result<(), BlobError> {
+        let write = |aside: &Path| write_file(aside, recipe.encode().as_bytes(), false);
+        self.replace(digest, &self.path_of_recipe(digest), write)
+    }
+
+    pub(super) fn remove_recipe(&self, digest: &Digest) -> Result<bool, BlobError> {
+        remove_if_there(&self.path_of_recipe(digest))
+    }
+
+    /// Makes a blob a symbolic link to `target`, a canonical path.
+    pub(super) fn link(&self, digest: &Digest, target: &Path) -> Result<(), BlobError> {
+        self.replace(digest, &self.path(digest), |aside| symlink(target, aside))?;
+        self.sync_folders_of(digest)
+    }
+
+    /// Creates `path` whole or not at all.
+    fn replace(
+        &self,
+        digest: &Digest,
+        path: &Path,
+        create: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> Result<(), BlobError> {
+        self.make_folder(digest)?;
+        let aside = self.path_aside(digest);
+        create(&aside).and_then(|()| fs::rename(&aside, path)).map_err(|error| {
+            // The first error is the one to tell; what stays here goes at the next opening.
+            let _ = fs::remove_file(&aside);
+            BlobError::from_io(path, error)
+        })
     }
 
     /// How many files were written since the opening.
@@ -101,8 +154,16 @@ impl Files {
     pub(super) fn open_read(&self, digest: &Digest) -> Result<(File, u64), BlobError> {
         let path = self.path(digest);
         let opened = File::open(&path).and_then(|file| {
-            let length = file.metadata()?.len();
-            Ok((file, length))
+            let opened = file.metadata()?;
+            // Whoever may write beside a linked file must not redirect the link to the node's secrets.
+            if let Ok(target) = fs::read_link(&path) {
+                let found = fs::symlink_metadata(&target)?;
+                let is_same = (found.dev(), found.ino()) == (opened.dev(), opened.ino());
+                if !is_same || target.canonicalize()? != target {
+                    return Err(ErrorKind::NotFound.into());
+                }
+            }
+            Ok((file, opened.len()))
         });
         opened.map_err(|error| missing_or_io(digest, &path, error))
     }
@@ -128,17 +189,6 @@ impl Files {
         Ok(fs::read(&path).is_ok_and(|stored| stored == bytes))
     }
 
-    /// Reads a blob and verifies it.
-    pub(super) fn read(&self, digest: &Digest) -> Result<Vec<u8>, BlobError> {
-        let path = self.path(digest);
-        let bytes = fs::read(&path).map_err(|error| missing_or_io(digest, &path, error))?;
-        let found = Digest::of(&bytes);
-        if found == *digest {
-            return Ok(bytes);
-        }
-        Err(BlobError::Damaged { path, expected: *digest, found })
-    }
-
     /// Writes a blob, whole or not at all.
     pub(super) fn write(
         &self,
@@ -146,21 +196,16 @@ impl Files {
         bytes: &[u8],
         durable: bool,
     ) -> Result<(), BlobError> {
-        self.make_folder(digest)?;
-        let (path, aside) = (self.path(digest), self.path_aside(digest));
-        let written = write_file(&aside, bytes, durable).and_then(|()| fs::rename(&aside, &path));
-        if let Err(error) = written {
-            // The first error is the one to tell; what stays here goes at the next opening.
-            let _ = fs::remove_file(&aside);
-            return Err(BlobError::from_io(&path, error));
-        }
+        self.replace(digest, &self.path(digest), |aside| write_file(aside, bytes, durable))?;
         if durable { self.sync_folders_of(digest) } else { Ok(()) }
     }
 
     /// Lets a blob that is on disk survive a loss of power.
     pub(super) fn make_durable(&self, digest: &Digest) -> Result<(), BlobError> {
-        let path = self.path(digest);
-        let synced = File::open(&path).and_then(|file| file.sync_all());
+        let (plain, recipe) = (self.path(digest), self.path_of_recipe(digest));
+        let path = if !plain.exists() && recipe.exists() { recipe } else { plain };
+        let sync = |file: File| if path.is_symlink() { Ok(()) } else { file.sync_all() };
+        let synced = File::open(&path).and_then(sync);
         synced.map_err(|error| missing_or_io(digest, &path, error))?;
         self.sync_folders_of(digest)
     }
@@ -189,11 +234,12 @@ impl Files {
         Ok(left)
     }
 
-    /// All blobs and their lengths.
+    /// All blobs, and the bytes of their own files.
     pub(super) fn list(&self) -> Result<BTreeMap<Digest, u64>, BlobError> {
         let mut blobs = BTreeMap::new();
         self.visit(|folder, name, path| {
-            let digits = folder.to_str().zip(name.to_str());
+            let name = name.to_str().map(|it| it.strip_suffix(".chunks").unwrap_or(it));
+            let digits = folder.to_str().zip(name);
             let Some(digest) =
                 digits.and_then(|(folder, name)| Digest::from_hex(&format!("{folder}{name}")))
             else {
@@ -202,6 +248,8 @@ impl Files {
             match fs::metadata(path) {
                 // Another thread may remove it while we look.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
+                // A link to a disk that has failed is no reason to list nothing.
+                found if path.is_symlink() => blobs.extend(found.ok().map(|_| (digest, 0))),
                 found => {
                     let found = found.map_err(|error| BlobError::from_io(path, error))?;
                     blobs.insert(digest, found.len());
@@ -255,13 +303,13 @@ fn missing_or_io(digest: &Digest, path: &Path, error: io::Error) -> BlobError {
     }
 }
 
-fn write_file(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
+pub(super) fn write_file(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
     let mut file = private::create(path)?;
     file.write_all(bytes)?;
     if durable { file.sync_all() } else { Ok(()) }
 }
 
-fn sync_folder(folder: &Path) -> Result<(), BlobError> {
+pub(super) fn sync_folder(folder: &Path) -> Result<(), BlobError> {
     let synced = File::open(folder).and_then(|folder| folder.sync_all());
     synced.map_err(|error| BlobError::from_io(folder, error))
 }

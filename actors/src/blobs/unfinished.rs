@@ -156,7 +156,7 @@ impl Unfinished {
     }
 
     fn open_file(&self) -> io::Result<&File> {
-        self.file.as_ref().ok_or_else(|| io::Error::other("it was given up after an error"))
+        self.file.as_ref().ok_or_else(|| io::Error::other("the write was aborted after an error"))
     }
 
     /// Removes the file and says why.
@@ -189,7 +189,11 @@ impl Drop for Unfinished {
 fn remove(path: &Path) {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            tracing::warn!(path = %path.display(), %error, "an unfinished blob stays on disk");
+            tracing::warn!(
+                path = %path.display(),
+                %error,
+                "cannot remove a partial blob from disk"
+            );
         }
         _ => {}
     }

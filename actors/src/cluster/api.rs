@@ -12,10 +12,12 @@ mod members;
 pub(crate) mod metrics;
 mod nodes;
 mod proxy;
+mod shards;
 mod studies;
 mod users;
 
 pub(crate) use context::ApiContext;
+pub(crate) use shards::DataRoots;
 
 use super::api_types::{AFTER_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Voter};
 use super::transport::named_call;
@@ -47,7 +49,7 @@ pub(crate) fn router(context: ApiContext) -> Router {
     let blobs = blobs.layer(from_fn_with_state(context.clone(), proxy::anywhere));
     let creation_bytes_max = DefaultBodyLimit::max(CREATION_BYTES_MAX);
     let by_leader = Router::new()
-        .route("/v1/nodes/{name}/drain", post(nodes::drain))
+        .route("/v1/nodes/{name}/drain", post(nodes::drain).get(nodes::drain_warnings))
         .route("/v1/members", get(members::list))
         .route("/v1/members/voters", put(members::set_voters))
         .route("/v1/members/{name}/{command}", post(members::command))
@@ -79,6 +81,8 @@ pub(crate) fn router(context: ApiContext) -> Router {
         .route("/v1/raft/{call}", raft)
         .route("/v1/journals/{cluster}/{node}", get(journal))
         .route("/v1/nodes", get(nodes::list))
+        .route("/v1/nodes/{name}/shards", post(shards::register).layer(creation_bytes_max))
+        .route("/v1/held", post(shards::held).layer(creation_bytes_max))
         .route("/v1/creations/{id}", get(studies::creation))
         .route("/v1/logs/{study}/{trial}", get(logs::of_this))
         .merge(by_leader)
@@ -104,7 +108,7 @@ async fn name_cluster(State(context): State<ApiContext>, mut answer: Response) -
 }
 
 async fn nothing() -> Refusal {
-    Refusal::new(StatusCode::NOT_FOUND, "there is nothing at this address")
+    Refusal::new(StatusCode::NOT_FOUND, "no such endpoint")
 }
 
 async fn hello(State(context): State<ApiContext>) -> Json<Hello> {
@@ -156,12 +160,16 @@ async fn raft(
     body: Bytes,
 ) -> Result<Response, Refusal> {
     let unknown = || {
-        Refusal::new(StatusCode::NOT_FOUND, "expected append, vote, prevote, abdicate or snapshot")
+        Refusal::new(
+            StatusCode::NOT_FOUND,
+            "expected append, vote, prevote, abdicate, snapshot or beat",
+        )
     };
     let call = named_call(&call).ok_or_else(unknown)?;
     let misdirected = |found: String| Refusal::new(StatusCode::MISDIRECTED_REQUEST, found);
     let cluster = addressee.cluster.parse();
-    let cluster: ClusterId = cluster.map_err(|_| misdirected("no cluster is named".to_owned()))?;
+    let cluster: ClusterId =
+        cluster.map_err(|_| misdirected("the request names no cluster".to_owned()))?;
     if context.id() != NodeId(addressee.to) {
         return Err(misdirected(format!("this is not node {}", addressee.to)));
     }
@@ -172,7 +180,7 @@ async fn raft(
         if matches!(call, Call::Append | Call::Snapshot) {
             context.invite(cluster);
         }
-        let none = "this node keeps no journal yet";
+        let none = "this node has no journal yet";
         return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, none));
     };
     let answer = journal.answer(call, &body).await;

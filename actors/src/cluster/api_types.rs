@@ -214,6 +214,9 @@ pub struct NodeInfo {
     pub running: u32,
     /// Its numerics class, in hexadecimal digits.
     pub numerics: String,
+    /// The kind of its device, as in `run.device`; `None` if its release does not say.
+    #[serde(default)]
+    pub device: Option<String>,
     /// The bytes that it stores.
     pub bytes: u64,
     /// The bytes of memory that it may take.
@@ -334,8 +337,14 @@ pub struct StudyInfo {
     /// The failed trials by error, most frequent first.
     #[serde(default)]
     pub failures: Vec<FailureGroup>,
+    /// The nodes that get no units of it at present.
+    #[serde(default)]
+    pub excluded: Vec<ExcludedNode>,
     /// The most trials there will be.
     pub trials_max: u64,
+    /// How many trials `search.lag` lets run at once at present; `None` without a limit.
+    #[serde(default)]
+    pub lag_limit: Option<u32>,
     /// Units that are committed, validations included.
     pub units_done: u64,
     /// The objective's metric; empty from a node that is too old to tell.
@@ -370,6 +379,17 @@ pub struct StudyInfo {
     pub created_at: u64,
     /// How many records it has.
     pub records: u64,
+}
+
+/// A live node that a study does not use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ExcludedNode {
+    /// Its name.
+    pub node: String,
+    /// `quarantined` or `slow`.
+    pub reason: String,
+    /// Its latest error, or how much slower it is.
+    pub detail: String,
 }
 
 /// Trials that have failed with the same error.
@@ -509,4 +529,37 @@ pub struct LogPart {
     pub text: String,
     /// Where the next lines begin, in bytes.
     pub after: u64,
+}
+
+/// `POST /v1/nodes/{name}/shards`: the shards of a pattern that a node can read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardsRequest {
+    /// An absolute path or an `s3://` address, with wildcards.
+    pub pattern: String,
+    /// The names of those that the node is to hash and hold.
+    pub register: Vec<String>,
+}
+
+/// Its answer.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardsAnswer {
+    /// Whether the pattern is under the node's `data_roots`.
+    pub allowed: bool,
+    /// Whether all are registered; if not, the request is to be repeated.
+    pub done: bool,
+    /// What matches.
+    pub shards: Vec<ShardInfo>,
+    /// The indices of the pattern's brace alternatives that match something.
+    pub matched: Vec<u32>,
+}
+
+/// A shard that a node can read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardInfo {
+    /// Its path below the pattern's fixed prefix.
+    pub name: String,
+    /// Its length.
+    pub bytes: u64,
+    /// Set if the node holds it.
+    pub digest: Option<String>,
 }

@@ -21,13 +21,13 @@ pub(super) enum Envelope {
 /// Why bytes are no envelope.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EnvelopeError {
-    #[error("it ends too early")]
+    #[error("it is truncated")]
     Short,
-    #[error("its sender is not named in UTF-8")]
+    #[error("its sender name is not valid UTF-8")]
     Sender,
-    #[error("its version is {found}, this program's is {VERSION}")]
+    #[error("its version is {found}, expected {VERSION}")]
     Version { found: u8 },
-    #[error("it is of an unknown kind {0}")]
+    #[error("it has unknown kind {0}")]
     Kind(u8),
 }
 

@@ -37,13 +37,24 @@ pub(super) async fn belong_somewhere(
         if let Some(cluster) = keeper.folder.me().cluster.filter(|_| keeper.journal().is_some()) {
             waiting.stay(keeper, cluster, &others)?;
         } else {
+            // The leader's first entries arrive only after the journal has been opened.
+            waiting.led = Instant::now();
             let backed = founding.backs();
             match founding.look(clock.now(), &others, heard()) {
-                FoundingStep::Join(cluster) => return Ok(cluster),
+                FoundingStep::Join(cluster) => {
+                    if let Some(others) = disagreeing(&keeper.directory, keeper.voters) {
+                        tracing::warn!(
+                            "the nodes disagree on the number of voters: this one has {}, \
+                             {others}; the cluster keeps the number it was bootstrapped with",
+                            keeper.voters
+                        );
+                    }
+                    return Ok(cluster);
+                }
                 FoundingStep::Found => {
                     let cluster = ClusterId(boot() ^ me.0.rotate_left(24));
                     keeper.open(cluster).await?.found(&[me]).await?;
-                    tracing::info!(%cluster, "this node bootstraps a cluster");
+                    tracing::info!(%cluster, "bootstrapping a cluster");
                 }
                 FoundingStep::Wait if founding.backs() != backed => {
                     let backs = founding.backs().map_or(String::new(), |node| node.0.to_string());
@@ -64,6 +75,16 @@ fn others(directory: &Directory, me: NodeId) -> BTreeMap<NodeId, Belonging> {
     told.filter(|(node, _)| *node != me).collect()
 }
 
+/// The live nodes that are configured with another number of voters, in words.
+fn disagreeing(directory: &Directory, own: u32) -> Option<String> {
+    let alive = directory.everybody().into_iter().filter(|it| it.presence == Presence::Alive);
+    let others = alive.filter_map(|listing| {
+        let voters = listing.number::<u32>(keys::VOTERS).filter(|voters| *voters != own)?;
+        Some(format!("{} has {voters}", listing.member.name))
+    });
+    Some(others.collect::<Vec<_>>().join(", ")).filter(|words| !words.is_empty())
+}
+
 /// Waits, and says from time to time for whom.
 struct Waiting {
     said: Instant,
@@ -77,7 +98,7 @@ impl Waiting {
     }
 
     /// A node that keeps the journal of a cluster that does not exist yet stays with it, unless there
-    /// is a better one, or nobody is left of it.
+    /// is a better one, or too few of its voters are left.
     fn stay(
         &mut self,
         keeper: &Keeper,
@@ -91,12 +112,15 @@ impl Waiting {
         }
         let counted_on = voters.contains(&me) && voters.len() > 1;
         let orphaned = self.led.elapsed() >= ORPHANED;
-        if counted_on || !(orphaned || is_given_up(cluster, others)) {
+        // A replaced node has discarded its journal, and never votes here again.
+        let replaced = voters.iter().filter(|it| keeper.directory.is_replaced(**it)).count();
+        let lost_quorum = replaced > 0 && 2 * replaced >= voters.len();
+        if !lost_quorum && (counted_on || !(orphaned || is_given_up(cluster, others))) {
             return Ok(());
         }
         keeper.folder.begin_again(boot(), None)?;
         Err(ClusterNodeError::BeginsAgain(format!(
-            "cluster {cluster} was never bootstrapped: this node looks for another one"
+            "cluster {cluster} was never bootstrapped: looking for another cluster"
         )))
     }
 
@@ -106,7 +130,12 @@ impl Waiting {
         }
         self.said = Instant::now();
         let expected = keeper.voters;
-        if there < expected as usize {
+        if let Some(others) = disagreeing(&keeper.directory, expected) {
+            tracing::warn!(
+                "the nodes disagree on the number of voters: this one has {expected}, {others}; \
+                 restart them with the same --voters"
+            );
+        } else if there < expected as usize {
             tracing::warn!(
                 there,
                 expected,

@@ -32,6 +32,7 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         draining: false,
         told: vec![(StudyId(1), Event::SlotLost(SlotId { node: NodeId(3), index: 1 }))],
         capacity: None,
+        device: None,
     };
     let copy = Order::Copy { blob: digest, sources: vec![NodeId(1)], durable: true, data: false };
     let holds = News::Holds { blobs: vec![(digest, Stamp(3)); 2], more: false };

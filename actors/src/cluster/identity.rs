@@ -26,8 +26,8 @@ const FILE: &str = "node.json";
 pub enum IdentityError {
     /// The file is not what was written.
     #[error(
-        "{path} is corrupt: {why}; restore it, or move the whole folder away: the node then joins as a \
-         new one, and what only this folder holds is lost to the cluster",
+        "{path} is corrupt: {why}; restore it, or move the whole folder away: the node then \
+         joins as a new one, and the cluster loses any data stored only in this folder",
         path = path.display()
     )]
     Damaged {
@@ -45,7 +45,8 @@ pub enum IdentityError {
         found: u32,
     },
     /// It was written with another secret.
-    #[error("{path} belongs to a cluster with another secret ({found}), expected {expected}: the secret has changed, or the folder is of another cluster", path = path.display())]
+    #[error("{path} belongs to a cluster with another secret ({found}), expected {expected}: the \
+         secret has changed, or the folder belongs to another cluster", path = path.display())]
     OtherSecret {
         /// The file.
         path: PathBuf,

@@ -82,6 +82,8 @@ pub struct ClusterNodeArgs {
     pub slots: u32,
     /// The class of its arithmetic.
     pub numerics: Digest,
+    /// The kind of its device, as in `run.device`.
+    pub device: String,
     /// The cluster's secret.
     pub secret: Secret,
     /// Where to answer `GET /metrics` without encryption, if anywhere.
@@ -90,6 +92,8 @@ pub struct ClusterNodeArgs {
     pub version: String,
     /// Makes what the units of a study work with.
     pub make_bench: Arc<MakeBench>,
+    /// The folders and S3 prefixes whose shards studies may use.
+    pub data_roots: Vec<String>,
     /// What it offers to users' programs; `None` if it runs none.
     pub capacity: Option<Capacity>,
     /// What programs of users find here, such as `Python 3.11.2, torch 2.9.0`; `None` if it runs none.
@@ -126,7 +130,7 @@ pub enum ClusterNodeError {
     Refused(String),
     /// Another node that is there has its name.
     #[error(
-        "the name {name:?} is taken: the node at {address} has it, and runs; choose another one (--name)"
+        "the name {name:?} is taken by the running node at {address}; choose another one (--name)"
     )]
     NameTaken {
         /// The name.
@@ -160,13 +164,16 @@ pub enum ClusterNodeError {
         source: std::io::Error,
     },
     /// Another process uses the data folder.
-    #[error("{path} is in use by another process, expected a data folder of this node's own", path = path.display())]
+    #[error(
+        "{path} is in use by another process, expected a separate data folder for each node",
+        path = path.display()
+    )]
     InUse {
         /// The folder.
         path: PathBuf,
     },
     /// Only another process gets rid of the threads of units that hang.
-    #[error("as many units hang as there are slots: the node must restart")]
+    #[error("as many units have hung as there are slots: the node must restart")]
     WornOut,
     /// Part of the node died.
     #[error("the node cannot continue: {0}")]
@@ -334,7 +341,7 @@ impl ClusterNode {
         if let Some(journal) = journal
             && let Err(error) = journal.close().await
         {
-            tracing::warn!(%error, "the journal was not closed in order");
+            tracing::warn!(%error, "the journal was not closed cleanly");
         }
     }
 }
@@ -418,6 +425,7 @@ async fn supervise(
         slots: args.slots,
         numerics: args.numerics,
         capacity: args.capacity,
+        device: Some(args.device.clone()),
         blobs_a_letter: BLOBS_A_LETTER,
     };
     let supervisor_args = SupervisorArgs {

@@ -40,13 +40,13 @@ pub enum PostError {
     #[error("there is no session with the peer")]
     NoSession,
     /// The letter is larger than [`LETTER_BYTES_MAX`].
-    #[error("a message has at most {LETTER_BYTES_MAX} bytes, this one {bytes}")]
+    #[error("a message is limited to {LETTER_BYTES_MAX} bytes, this one has {bytes}")]
     TooLarge {
         /// Its size.
         bytes: usize,
     },
     /// The peer has not yet taken the letters before it.
-    #[error("the peer has {WINDOW_BYTES} bytes of messages still to take")]
+    #[error("the peer has a backlog of {WINDOW_BYTES} bytes of messages")]
     Backlogged,
 }
 
@@ -216,7 +216,7 @@ impl Receiver {
 
     fn queue(&mut self, from: String, body: Vec<u8>) {
         if !self.credits.arrived(&from, cost(&body)) {
-            return self.complain(Some(from), &"it sends more than it may");
+            return self.complain(Some(from), &"the sender exceeded its flow-control window");
         }
         // Without a carrier nobody reads the inbox any more: the node is ending.
         let _ = self.letters.send(Arrived { from, body });

@@ -49,7 +49,7 @@ pub enum SessionsError {
         value: String,
     },
     /// The actors' node cannot be started.
-    #[error("cannot start the actors' node: {0}")]
+    #[error("cannot start the actor node: {0}")]
     Start(#[from] SpawnErr),
 }
 
@@ -105,7 +105,7 @@ impl Sessions {
         let manager = tokio::spawn(async move {
             tokio::select! {
                 () = manager.run(commanded, noted, streams) => {}
-                _ = ended => tracing::error!("the actors' node has ended"),
+                _ = ended => tracing::error!("the actor node has stopped"),
             }
         });
         let manager = manager.abort_handle();

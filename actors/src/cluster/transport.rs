@@ -21,6 +21,7 @@ pub(crate) fn call_name(call: Call) -> &'static str {
         Call::PreVote => "prevote",
         Call::Abdicate => "abdicate",
         Call::Snapshot => "snapshot",
+        Call::Beat => "beat",
     }
 }
 
@@ -41,7 +42,7 @@ impl Transport for RaftLinks {
         let cluster = self.directory.cluster();
         Box::pin(async move {
             let Some(listing) = listing else {
-                return Err(TransportError::Unreachable(format!("{to} has not been heard of")));
+                return Err(TransportError::Unreachable(format!("{to} has no known address")));
             };
             // Whoever has this number now says so: a reused address answers for another one.
             let cluster = cluster.unwrap_or_default();

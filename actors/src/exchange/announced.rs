@@ -4,7 +4,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderName};
 use http::{HeaderMap, StatusCode};
 
 /// The largest blob that is moved, in bytes.
-pub(super) const BLOB_BYTES_MAX: u64 = 16 << 30;
+pub(super) const BLOB_BYTES_MAX: u64 = 1 << 40;
 
 /// The bytes that follow the head of an answer.
 #[derive(Debug, PartialEq, Eq)]
@@ -25,13 +25,13 @@ impl Announced {
             return part(headers, from);
         }
         if status != StatusCode::OK {
-            return Err(format!("answered {status}, expected 200 or 206"));
+            return Err(format!("responded with {status}, expected 200 or 206"));
         }
         match text(headers, CONTENT_LENGTH).and_then(|text| text.parse().ok()) {
             Some(length) if length > BLOB_BYTES_MAX => Err(too_large(length)),
             Some(length) if from == 0 => Ok(Self::Rest(length)),
             Some(length) => Ok(Self::All(length)),
-            None => Err("answered without a length".to_owned()),
+            None => Err("responded without a content length".to_owned()),
         }
     }
 }
@@ -45,7 +45,7 @@ fn part(headers: &HeaderMap, from: u64) -> Result<Announced, String> {
         {
             Ok(Announced::Rest(length - from))
         }
-        _ => Err(format!("gave the part {range:?}, asked for bytes {from}-")),
+        _ => Err(format!("returned range {range:?}, expected bytes {from}-")),
     }
 }
 

@@ -18,7 +18,7 @@ pub enum FetchError {
         said: Vec<Said>,
     },
     /// It cannot be read or kept on this node.
-    #[error("blob {digest} cannot be moved: {source}")]
+    #[error("blob {digest} cannot be transferred: {source}")]
     Store {
         /// The blob.
         digest: Digest,
@@ -27,7 +27,7 @@ pub enum FetchError {
         source: Arc<BlobError>,
     },
     /// The transfer ended without an end, as this process is stopping.
-    #[error("the transfer of blob {digest} was broken off")]
+    #[error("the transfer of blob {digest} was aborted")]
     BrokenOff {
         /// The blob.
         digest: Digest,

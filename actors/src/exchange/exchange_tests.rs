@@ -151,7 +151,7 @@ async fn an_error_tells_what_each_source_said() {
     let failed = taker.fetch(digest, &sources).await.unwrap_err();
     let FetchError::Sources { said, .. } = &failed else { panic!("{failed}") };
     let why: Vec<_> = said.iter().map(|said| (said.source.as_str(), said.why.as_str())).collect();
-    let wrong = format!("gave wrong bytes: 5 bytes came as blob {digest}");
+    let wrong = format!("sent corrupt data: received 5 bytes for blob {digest}");
     assert_eq!(why[0], (without.address.as_str(), "does not have it"));
     assert!(why[1].0 == gone && why[1].1.starts_with("cannot reach it: "), "{failed}");
     assert!(why[2].0 == liar && why[2].1.starts_with(&wrong), "{failed}");

@@ -5,7 +5,7 @@ use crate::blobs::Buffer;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::io::{self, ErrorKind, Read};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::task::JoinHandle;
@@ -13,10 +13,12 @@ use tokio::task::JoinHandle;
 /// How much is read at once, if there is memory for it.
 pub(super) const PART_BYTES: usize = 512 << 10;
 
-/// A file's bytes from some place on to its end.
+type Source = Box<dyn Read + Send>;
+
+/// The next bytes of a blob.
 pub(super) struct FileBody {
     /// The part that is being read, and the file after it; `None` at the end and after an error.
-    reading: Option<JoinHandle<io::Result<(File, Bytes)>>>,
+    reading: Option<JoinHandle<io::Result<(Source, Bytes)>>>,
     /// Bytes that are not handed out yet.
     left: u64,
     /// The memory for its parts; without it they are as large as they can be.
@@ -24,13 +26,15 @@ pub(super) struct FileBody {
 }
 
 impl FileBody {
-    /// The `length - from` bytes of a file of `length` from the place `from` on. From within
-    /// a runtime only.
-    pub(super) fn new(file: File, length: u64, from: u64, buffer: Option<Buffer>) -> Self {
-        let left = length.saturating_sub(from);
+    /// The next `left` bytes of `source`. From within a runtime only.
+    pub(super) fn new(
+        source: impl Read + Send + 'static,
+        left: u64,
+        buffer: Option<Buffer>,
+    ) -> Self {
         let mut body = Self { reading: None, left, buffer };
         if left > 0 {
-            body.reading = Some(read(file, Some(from), body.next_part()));
+            body.reading = Some(read(Box::new(source), body.next_part()));
         }
         body
     }
@@ -60,7 +64,7 @@ impl Body for FileBody {
         let bytes = part.len() as u64;
         self.left = self.left.saturating_sub(bytes);
         if self.left > 0 {
-            self.reading = Some(read(file, None, self.next_part()));
+            self.reading = Some(read(file, self.next_part()));
         }
         Poll::Ready(Some(Ok(Frame::data(part))))
     }
@@ -76,19 +80,16 @@ impl Body for FileBody {
 
 /// A file of `length` bytes as the body of a request.
 pub fn file_body(file: File, length: u64) -> impl Body<Data = Bytes, Error = io::Error> + Send {
-    FileBody::new(file, length, 0, None)
+    FileBody::new(file, length, None)
 }
 
-/// Reads the next `wanted` bytes, after going to a place first if one is given.
-fn read(mut file: File, place: Option<u64>, wanted: u64) -> JoinHandle<io::Result<(File, Bytes)>> {
+/// Reads the next `wanted` bytes.
+fn read(mut file: Source, wanted: u64) -> JoinHandle<io::Result<(Source, Bytes)>> {
     tokio::task::spawn_blocking(move || {
-        if let Some(place) = place.filter(|place| *place > 0) {
-            file.seek(SeekFrom::Start(place))?;
-        }
         let mut part = Vec::with_capacity(wanted as usize);
-        (&file).take(wanted).read_to_end(&mut part)?;
+        (&mut file).take(wanted).read_to_end(&mut part)?;
         if (part.len() as u64) < wanted {
-            return Err(io::Error::new(ErrorKind::UnexpectedEof, "the blob's file became shorter"));
+            return Err(io::Error::new(ErrorKind::UnexpectedEof, "the blob file was truncated"));
         }
         Ok((file, Bytes::from(part)))
     })
@@ -98,7 +99,7 @@ fn read(mut file: File, place: Option<u64>, wanted: u64) -> JoinHandle<io::Resul
 mod tests {
     use super::*;
     use http_body_util::BodyExt as _;
-    use std::io::Write;
+    use std::io::{Seek, Write};
 
     fn file_of(bytes: &[u8]) -> File {
         let mut file = tempfile::tempfile().unwrap();
@@ -112,7 +113,7 @@ mod tests {
         let bytes: Vec<u8> = (0..3_000_000_u32).map(|place| (place % 251) as u8).collect();
         for from in [0, 1, 2_999_999] {
             let length = bytes.len() as u64;
-            let mut body = FileBody::new(file_of(&bytes), length, from, None);
+            let mut body = FileBody::new(file_of(&bytes[from as usize..]), length - from, None);
             assert_eq!(body.size_hint().exact(), Some(length - from));
             let mut sent = Vec::new();
             while let Some(frame) = body.frame().await {
@@ -127,7 +128,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_file_that_became_shorter_is_an_error_and_not_an_end() {
-        let body = FileBody::new(file_of(b"four"), 5, 0, None);
+        let body = FileBody::new(file_of(b"four"), 5, None);
         let error = body.collect().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::UnexpectedEof);
     }

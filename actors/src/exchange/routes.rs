@@ -16,6 +16,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, StatusCode};
 use http_body_util::BodyExt as _;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -99,25 +100,39 @@ async fn tell(State(blobs): Blobs, named: Named) -> Result<Response, Refusal> {
     Ok((about(&digest, length), stamp, Body::empty()).into_response())
 }
 
-/// `GET`: a blob, or the rest of it.
+/// In a request: the sender takes a [`Recipe`](crate::blobs::Recipe) in place of a blob's bytes. In the
+/// response: it is one.
+pub(super) const RECIPE: &str = "wallaby-recipe";
+
+/// With a `Range`: at most so many bytes are wanted.
+pub(super) const LIMIT: &str = "wallaby-limit";
+
+/// `GET`: a blob, a part of it, or its recipe.
 async fn send(State(blobs): Blobs, named: Named, headers: HeaderMap) -> Result<Response, Refusal> {
     let digest = digest_of(named)?;
     let from = headers.get(RANGE).map(|range| start_of(range.as_bytes())).transpose()?;
-    let buffer = blobs.buffer();
-    let (file, length) = blocking(move || blobs.open_read(&digest)).await?;
-    let start = from.unwrap_or(0);
+    if from.is_none() && headers.contains_key(RECIPE) {
+        let blobs = Arc::clone(&blobs);
+        if let Ok(recipe) = blocking(move || blobs.recipe(&digest)).await {
+            return Ok(([(RECIPE, "1")], recipe.encode()).into_response());
+        }
+    }
+    let (buffer, start) = (blobs.buffer(), from.unwrap_or(0));
+    let (reader, length) = blocking(move || blobs.reader(&digest, start)).await?;
     if from.is_some_and(|from| from >= length) {
-        let error = format!("blob {digest} has {length} bytes, none from {start} on");
+        let error = format!("blob {digest} has {length} bytes, so offset {start} is out of range");
         let mut refusal = Refusal::new(StatusCode::RANGE_NOT_SATISFIABLE, error);
         refusal.header = Some((CONTENT_RANGE, format!("bytes */{length}")));
         return Err(refusal);
     }
-    let body = Body::new(FileBody::new(file, length, start, Some(buffer)));
-    let about = about(&digest, length - start);
+    let limit = from.and(headers.get(LIMIT)).and_then(|it| it.to_str().ok()?.parse().ok());
+    let bytes = limit.map_or(u64::MAX, NonZeroU64::get).min(length - start);
+    let (about, body) =
+        (about(&digest, bytes), Body::new(FileBody::new(reader, bytes, Some(buffer))));
     Ok(match from {
         None => (about, body).into_response(),
         Some(from) => {
-            let part = format!("bytes {from}-{}/{length}", length - 1);
+            let part = format!("bytes {from}-{}/{length}", from + bytes - 1);
             (StatusCode::PARTIAL_CONTENT, about, [(CONTENT_RANGE, part)], body).into_response()
         }
     })
@@ -175,7 +190,7 @@ fn length_of(headers: &HeaderMap) -> Result<u64, Refusal> {
             Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, error))
         }
         None => {
-            let error = "content-length: expected the number of bytes of the blob";
+            let error = "content-length: expected the blob size in bytes";
             Err(Refusal::new(StatusCode::LENGTH_REQUIRED, error))
         }
     }
@@ -210,7 +225,7 @@ async fn take(
     while sink.length() < length {
         let stopped = match timeout(PATIENCE, body.frame()).await {
             Err(_) => {
-                let error = format!("blob {digest}: nothing came for {PATIENCE:?}");
+                let error = format!("blob {digest}: received nothing for {PATIENCE:?}");
                 return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, error));
             }
             Ok(Some(Ok(frame))) => {
@@ -218,10 +233,10 @@ async fn take(
                 continue;
             }
             Ok(Some(Err(error))) => error.to_string(),
-            Ok(None) => "it ended".to_owned(),
+            Ok(None) => "the body ended".to_owned(),
         };
         let came = sink.length();
-        let error = format!("blob {digest}: {came} of {length} bytes came: {stopped}");
+        let error = format!("blob {digest}: received {came} of {length} bytes: {stopped}");
         return Err(Refusal::new(StatusCode::BAD_REQUEST, error));
     }
     sink.finish(true).await?;
@@ -244,7 +259,7 @@ fn linger(mut body: Body) {
 }
 
 async fn not_allowed() -> Refusal {
-    let error = "a blob is asked for by GET or HEAD and given by PUT";
+    let error = "method not allowed: expected GET or HEAD to read a blob, or PUT to write it";
     let mut refusal = Refusal::new(StatusCode::METHOD_NOT_ALLOWED, error);
     refusal.header = Some((ALLOW, "GET, HEAD, PUT".to_owned()));
     refusal

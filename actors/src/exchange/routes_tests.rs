@@ -96,7 +96,7 @@ async fn a_range_past_the_end_and_one_of_another_form_are_refused() {
     for from in ["7", "8", "18446744073709551615"] {
         let past = wire.say(&line, &[&format!("range: bytes={from}-")], b"").await;
         assert_eq!((past.status, past.header("content-range")), (416, Some("bytes */7")));
-        let expected = format!("blob {digest} has 7 bytes, none from {from} on");
+        let expected = format!("blob {digest} has 7 bytes, so offset {from} is out of range");
         assert_eq!(past.error(), expected);
     }
     for range in [
@@ -169,7 +169,7 @@ async fn a_blob_that_is_put_is_kept_once_and_only_if_its_bytes_are_right() {
     wrong[700_000] ^= 1;
     let refused = wire.say(&line, &[&length], &wrong).await;
     let found = Digest::of(&wrong);
-    let expected = format!("1500000 bytes came as blob {digest}, but their digest is {found}");
+    let expected = format!("received 1500000 bytes for blob {digest}, but their digest is {found}");
     assert_eq!((refused.status, refused.error()), (422, expected));
     assert_eq!(files_below(folder_of(&node)), 0);
 
@@ -187,9 +187,9 @@ async fn a_put_says_its_length_and_it_is_bounded() {
     let line = format!("PUT /v1/blobs/{}", Digest::of(b"blob"));
     let unknown = wire.say(&line, &["transfer-encoding: chunked"], b"4\r\nblob\r\n0\r\n\r\n").await;
     assert_eq!(unknown.status, 411);
-    let large = wire.say(&line, &["content-length: 17179869185"], b"").await;
+    let large = wire.say(&line, &["content-length: 1099511627777"], b"").await;
     assert_eq!(large.status, 413);
-    assert_eq!(large.error(), "content-length 17179869185: expected at most 17179869184 bytes");
+    assert_eq!(large.error(), "content-length 1099511627777: expected at most 1099511627776 bytes");
     assert_eq!(files_below(folder_of(&node)), 0);
 }
 

@@ -116,7 +116,7 @@ impl Sink {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Idle(unfinished) => Ok(unfinished),
             State::Writing(writing) => writing.await.unwrap_or_else(|gone| Err(broken_off(&gone))),
-            State::Ended => Err(storage(io::Error::other("it ended before"))),
+            State::Ended => Err(storage(io::Error::other("the write has already ended"))),
         }
     }
 }
@@ -142,7 +142,7 @@ fn broken_off(gone: &JoinError) -> BlobError {
 }
 
 fn storage(source: io::Error) -> BlobError {
-    BlobError::Storage { path: PathBuf::from("a blob on its way in"), source }
+    BlobError::Storage { path: PathBuf::from("an incoming blob"), source }
 }
 
 #[cfg(test)]
@@ -166,7 +166,7 @@ mod tests {
         assert_eq!(sink.finish(true).await.unwrap(), 18_000_000);
         assert_eq!(blobs.get(&digest).unwrap(), blob);
         let late = sink.write(frame.repeat(4).into()).await.unwrap_err();
-        assert!(late.to_string().ends_with("it ended before"), "{late}");
+        assert!(late.to_string().ends_with("the write has already ended"), "{late}");
     }
 
     #[tokio::test]

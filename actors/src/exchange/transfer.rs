@@ -1,8 +1,11 @@
 //! One blob on its way to this node: asks one source after the other, goes on where the last one
 //! stopped, and finds out who gave wrong bytes. Runs once for all who want the blob.
 
+mod chunked;
+
 use super::announced::Announced;
 use super::error::{FetchError, Said};
+use super::routes::RECIPE;
 use super::sink::{Sink, blocking};
 use super::{HURRY, Inner};
 use crate::blobs::BlobError;
@@ -39,6 +42,8 @@ enum Givers {
 enum Pulled {
     /// All bytes of the blob are here.
     All,
+    /// The blob came as chunks, and has its name; so many bytes are new here.
+    Chunked(u64),
     /// It has fewer bytes than we have from elsewhere.
     TooMany,
     /// It does not have the blob, and will not be asked again.
@@ -54,7 +59,7 @@ struct Source {
     trusted: bool,
 }
 
-/// Fetches a blob, unless it is here; returns its length in bytes.
+/// Fetches a blob, unless it is here; returns its length, less the chunks that were here.
 ///
 /// # Errors
 /// `Sources` if none of them gave it, `Store` if it cannot be kept.
@@ -113,7 +118,7 @@ impl<'a> Transfer<'a> {
         let mut sources: Vec<Source> = Vec::new();
         for address in &order.sources {
             if sources.iter().all(|source| source.address != *address) {
-                let why = "was not asked".to_owned();
+                let why = "was not tried".to_owned();
                 sources.push(Source { address: address.clone(), why, trusted: true });
             }
         }
@@ -139,7 +144,7 @@ impl<'a> Transfer<'a> {
             digest = %self.order.digest,
             source = self.sources[place].address,
             why = stopped,
-            "a source did not give a blob"
+            "cannot fetch a blob from a source"
         );
         self.sources[place].why = stopped;
         Ok(if self.taken > before { Visited::Gained } else { Visited::InVain })
@@ -170,13 +175,14 @@ impl<'a> Transfer<'a> {
                         *sink = self.begin().await?;
                         if self.givers == Givers::One(place) {
                             self.sources[place].trusted = false;
-                            return Ok(Err(format!("gave wrong bytes: {error}")));
+                            return Ok(Err(format!("sent corrupt data: {error}")));
                         }
                     }
                     Err(error) => return Err(error),
                 },
+                Pulled::Chunked(bytes) => return Ok(Ok(bytes)),
                 Pulled::TooMany if alone => {
-                    return Ok(Err("has fewer bytes than it gave before".to_owned()));
+                    return Ok(Err("has fewer bytes than it already sent".to_owned()));
                 }
                 Pulled::TooMany => sink.restart().await?,
                 Pulled::Stopped(why) => return Ok(Err(why)),
@@ -193,17 +199,20 @@ impl<'a> Transfer<'a> {
         let from = sink.length();
         let address = &self.sources[place].address;
         let path = format!("/v1/blobs/{}", self.order.digest);
-        let range = (from > 0).then(|| ("range", format!("bytes={from}-")));
+        let header =
+            if from > 0 { ("range", format!("bytes={from}-")) } else { (RECIPE, "1".to_owned()) };
         let wait = self.patience();
         let Some(peers) = &self.exchange.peers else {
-            return Ok(Pulled::Never("this node is alone".to_owned()));
+            return Ok(Pulled::Never("this node has no peers".to_owned()));
         };
-        let opened =
-            peers.open(address, Method::GET, &path, range.as_slice(), Bytes::new(), wait).await;
+        let opened = peers.open(address, Method::GET, &path, &[header], Bytes::new(), wait).await;
         let answer = match opened {
             Ok(answer) => answer,
             Err(error) => return Ok(refused(&error)),
         };
+        if answer.headers().contains_key(RECIPE) {
+            return self.take_chunks(place, answer.into_body()).await;
+        }
         match Announced::read(answer.status(), answer.headers(), from) {
             Ok(Announced::Rest(bytes)) => self.take(sink, answer.into_body(), bytes).await,
             Ok(Announced::All(bytes)) => {
@@ -229,7 +238,7 @@ impl<'a> Transfer<'a> {
             let stopped = match timeout(patience, body.frame()).await {
                 Err(_) => format!("sent nothing for {patience:?}"),
                 Ok(None) => "ended too early".to_owned(),
-                Ok(Some(Err(error))) => format!("broke off: {error}"),
+                Ok(Some(Err(error))) => format!("was interrupted: {error}"),
                 Ok(Some(Ok(frame))) => {
                     let data = frame.into_data().unwrap_or_default();
                     let length = data.len() as u64;

@@ -29,13 +29,14 @@ impl Member {
             }
             Call::PreVote => {
                 let last: Option<LogId> = self.read(body)?;
-                Ok(encode(&would_vote(&self.raft, last).await))
+                Ok(encode(&would_vote(&self.raft, &self.pulse, last).await))
             }
             Call::Abdicate => {
-                let succeeded = succeed(&self.raft, self.read(body)?).await;
+                let succeeded = succeed(&self.raft, &self.pulse, self.read(body)?).await;
                 succeeded.map_err(|error| self.stopped(&error))?;
                 Ok(Vec::new())
             }
+            Call::Beat => Ok(encode(&self.pulse.receive(&self.raft, &self.read(body)?))),
             Call::Snapshot => self.take(self.read(body)?).await.map(|taken| encode(&taken)),
         }
     }
@@ -74,7 +75,7 @@ impl Member {
 pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     match postcard::take_from_bytes(body) {
         Ok((request, [])) => Ok(request),
-        Ok((_, rest)) => Err(format!("{} bytes too many", rest.len())),
+        Ok((_, rest)) => Err(format!("{} trailing bytes", rest.len())),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -39,7 +39,7 @@ fn count_records(view: &View<'_>, extent: &Extent) -> Result<(), JournalError> {
         return Ok(());
     }
     let found = format!(
-        "{} records up to number {} were counted, but there are {there} up to {end}",
+        "expected {} records up to number {}, found {there} up to {end}",
         extent.kept, extent.records
     );
     let (path, place) = (view.path.to_owned(), Place::Field(APPLIED));

@@ -111,8 +111,8 @@ fn a_file_that_is_no_journal_is_refused() {
     for (bytes, found) in [
         (Vec::new(), "it is empty, expected a journal"),
         (b"redb".to_vec(), "it ends after 4 bytes, inside its header"),
-        (b"name,value\n1,2\n".repeat(500), "its first bytes are not those of a journal"),
-        (vec![0; 100_000], "its first bytes are not those of a journal"),
+        (b"name,value\n1,2\n".repeat(500), "it does not start with a journal header"),
+        (vec![0; 100_000], "it does not start with a journal header"),
     ] {
         std::fs::write(&path, bytes).unwrap();
         let error = read_journal(&path).unwrap_err().to_string();

@@ -62,7 +62,7 @@ pub enum JournalError {
     },
     /// The file is from an earlier time: this member had stored more, and others count on it.
     #[error(
-        "journal {} ends after {entries} entries, and this node had {known}: it is an old copy",
+        "journal {} ends after {entries} entries, but this node had {known}: it is a stale copy",
         path.display()
     )]
     Outdated {
@@ -99,7 +99,7 @@ pub enum JournalError {
         path: PathBuf,
     },
     /// This node does not lead the journal's cluster, or lost the lead before the commit.
-    #[error("this node does not lead journal {}: {found}", path.display())]
+    #[error("this node is not the leader of journal {}: {found}", path.display())]
     NotLeader {
         /// The journal's file.
         path: PathBuf,
@@ -108,7 +108,7 @@ pub enum JournalError {
     },
     /// This node does not lead in the term in which the entries were decided, or lost the lead
     /// before the commit. Unless its own log says so, they may still have been committed.
-    #[error("this node does not lead journal {} in term {}", path.display(), term.0)]
+    #[error("this node is not the leader of journal {} in term {}", path.display(), term.0)]
     Deposed {
         /// The journal's file.
         path: PathBuf,
@@ -122,7 +122,7 @@ pub enum JournalError {
         path: PathBuf,
     },
     /// The members, or the next members, are not what was asked for.
-    #[error("the members of journal {} stay as they are: {found}", path.display())]
+    #[error("cannot change the members of journal {}: {found}", path.display())]
     Members {
         /// The journal's file.
         path: PathBuf,
@@ -130,7 +130,7 @@ pub enum JournalError {
         found: String,
     },
     /// Another member asked for something in bytes that mean nothing.
-    #[error("a member of journal {} asked for what cannot be read: {found}", path.display())]
+    #[error("a member of journal {} sent an undecodable request: {found}", path.display())]
     Undecodable {
         /// The journal's file.
         path: PathBuf,

@@ -15,6 +15,7 @@ pub(crate) fn call(bytes: &[u8]) {
     }
     survives::<VoteRequest<u64>>(bytes);
     survives::<Piece>(bytes);
+    survives::<super::pulse::Beat>(bytes);
 }
 
 /// The request in these bytes, which is what its own bytes hold.

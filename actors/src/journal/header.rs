@@ -49,7 +49,7 @@ impl Header {
             return Err(refuse("it is empty, expected a journal"));
         }
         if !bytes.starts_with(&MAGIC[..bytes.len().min(MAGIC.len())]) {
-            return Err(refuse("its first bytes are not those of a journal"));
+            return Err(refuse("it does not start with a journal header"));
         }
         if bytes.len() < HEADER_BYTES {
             return Err(refuse(&format!("it ends after {actual_bytes} bytes, inside its header")));

@@ -7,6 +7,7 @@ use super::leadership::{self, Leadership};
 use super::log::{self, Log};
 use super::machine::Machine;
 use super::network::Connections;
+use super::pulse::Pulse;
 use super::raft::{Group, Raft, settings};
 use super::snapshot::Arrivals;
 use super::store::{Store, blocking};
@@ -21,6 +22,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
+use wallaby_core::cluster::pace::Pace;
 use wallaby_core::ids::{NodeId, Seq, Term};
 
 /// A member that stands alone is elected in a few fsyncs; a disk slower than this is broken.
@@ -40,9 +42,11 @@ pub(super) struct Member {
     pub(super) applied: watch::Receiver<u64>,
     /// Whether it has heard nothing of its leader for too long.
     misses_leader: watch::Sender<bool>,
-    transport: Arc<dyn Transport>,
+    pub(super) pulse: Pulse,
     /// The task that has it stand for election among others.
     candidacy: Option<AbortHandle>,
+    /// The task that sends its heartbeats.
+    heartbeats: Option<AbortHandle>,
 }
 
 /// The answer of a call that changes who belongs to a journal.
@@ -73,10 +77,12 @@ impl Member {
         let candidacy = Candidacy {
             node,
             raft: member.raft.clone(),
-            transport: Arc::clone(&member.transport),
+            pulse: member.pulse.clone(),
             misses_leader: member.misses_leader.clone(),
         };
         member.candidacy = Some(tokio::spawn(candidacy.keep()).abort_handle());
+        let heartbeats = member.pulse.clone().keep(member.raft.clone());
+        member.heartbeats = Some(tokio::spawn(heartbeats).abort_handle());
         Ok(member)
     }
 
@@ -91,7 +97,8 @@ impl Member {
         let log = Log::new(Arc::clone(store));
         let machine = Machine::new(Arc::clone(store));
         let applied = machine.watched().await?;
-        let connections = Connections { node, transport: Arc::clone(&transport) };
+        let pulse = Pulse::new(Arc::clone(&transport));
+        let connections = Connections { node, transport, pulse: pulse.clone() };
         let raft = Raft::new(node.0, Arc::new(config), connections, log, machine)
             .await
             .map_err(|error| not_leader(store, &error))?;
@@ -108,8 +115,9 @@ impl Member {
             leadership,
             applied,
             misses_leader,
-            transport,
+            pulse,
             candidacy: None,
+            heartbeats: None,
         })
     }
 
@@ -163,15 +171,15 @@ impl Member {
 
     /// Has the other voters elect another leader, if this member leads.
     pub(super) async fn abdicate(&self) {
-        let told = elections::abdicate(self.node, &self.raft, &self.transport);
+        let told = elections::abdicate(self.node, &self.raft, &self.pulse);
         // A member whose disk hangs may not answer; it is missed, then.
-        let _ = timeout(ABDICATION, told).await;
+        let _ = timeout(ABDICATION + self.pulse.paced(Pace::election_delay), told).await;
     }
 
     /// Hears from more than half of the voters that this member leads, and has applied all that
     /// was committed before. Returns the term of that lead.
     pub(super) async fn confirm(&self, limit: Duration) -> Result<Term, JournalError> {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + limit + self.pulse.paced(Pace::election_delay);
         loop {
             let confirmed = timeout_at(deadline, self.raft.ensure_linearizable()).await;
             match confirmed.map_err(|_| self.no_quorum())? {
@@ -266,8 +274,9 @@ impl Member {
 
     /// Stops the member; its file stays open.
     pub(super) async fn stop(&self) {
+        self.heartbeats.as_ref().inspect(|heartbeats| heartbeats.abort());
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "the journal's member did not stop in order");
+            tracing::warn!(%error, "the journal member did not stop cleanly");
         }
     }
 
@@ -297,6 +306,6 @@ fn not_leader(store: &Store, error: &dyn Display) -> JournalError {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        self.candidacy.as_ref().inspect(|candidacy| candidacy.abort());
+        self.candidacy.iter().chain(&self.heartbeats).for_each(AbortHandle::abort);
     }
 }

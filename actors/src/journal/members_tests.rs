@@ -1,10 +1,12 @@
 //! Claims about a journal of several members: who leads, what is committed, what is not.
 
-use super::elections::LEASE;
 use super::journal_tests::{entry, numbered};
 use super::test_members::{Members, PATIENCE_OF_TESTS, refused, within};
 use super::*;
 use tokio::time::Instant;
+use wallaby_core::cluster::pace::LEASE_MILLIS_MIN;
+
+const LEASE: Duration = Duration::from_millis(LEASE_MILLIS_MIN);
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -68,7 +70,8 @@ async fn a_journal_is_founded_once_and_several_may_try_at_the_same_moment() {
     members.all_have(&numbered(0..3)).await;
     assert!(members.nodes.iter().all(|node| members.journal(*node).is_founded()));
     let again = refused(members.journal(THREE).found(&members.nodes).await).to_string();
-    assert!(again.ends_with("stay as they are: it is already bootstrapped"), "{again}");
+    assert!(again.starts_with("cannot change the members of journal"), "{again}");
+    assert!(again.ends_with(": it is already bootstrapped"), "{again}");
     members.stop_all().await;
 }
 

@@ -1,6 +1,7 @@
 //! The way from this member to the others: turns what Raft asks into bytes and answers back.
 //! Never touches the log or the state machine, except to read the records of a snapshot it sends.
 
+use super::pulse::Pulse;
 use super::raft::{SnapshotMeta, Types, Vote};
 use super::snapshot::{Body, Part, Piece, Taken};
 use super::store::read_failed;
@@ -29,10 +30,14 @@ const TRIES_OF_A_PIECE: u32 = 5;
 /// The pause between them.
 const BETWEEN_TRIES: Duration = Duration::from_millis(50);
 
+/// A timeout is doubled at most this often.
+const DOUBLINGS_MAX: u32 = 4;
+
 /// Makes the connections of one member.
 pub(super) struct Connections {
     pub(super) node: NodeId,
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) pulse: Pulse,
 }
 
 /// The connection to one other member.
@@ -40,6 +45,9 @@ pub(super) struct Peer {
     node: NodeId,
     peer: NodeId,
     transport: Arc<dyn Transport>,
+    pulse: Pulse,
+    /// How many calls in a row have timed out while the peer was alive.
+    timeouts: u32,
 }
 
 /// How a call failed.
@@ -53,7 +61,8 @@ impl RaftNetworkFactory<Types> for Connections {
 
     async fn new_client(&mut self, target: u64, _: &BasicNode) -> Peer {
         let transport = Arc::clone(&self.transport);
-        Peer { node: self.node, peer: NodeId(target), transport }
+        let pulse = self.pulse.clone();
+        Peer { node: self.node, peer: NodeId(target), transport, pulse, timeouts: 0 }
     }
 }
 
@@ -69,9 +78,24 @@ impl Peer {
         postcard::from_bytes(&answer).map_err(Failure::Unreadable)
     }
 
+    /// [`Peer::call`] with a timeout that fits the link and the size of the call. It is doubled
+    /// while it proves too short, so that any call gets through in the end.
+    async fn paced_call<T: DeserializeOwned>(
+        &mut self,
+        call: Call,
+        body: Vec<u8>,
+    ) -> Result<T, Failure> {
+        let usual = self.pulse.paced(|pace, now| pace.call_timeout(self.peer, body.len(), now));
+        let answer = self.call(call, body, usual * (1 << self.timeouts)).await;
+        let timed_out = matches!(answer, Err(Failure::NoAnswer(TransportError::TimedOut, ..)));
+        let too_short = timed_out && self.pulse.is_alive(self.peer);
+        self.timeouts = if too_short { (self.timeouts + 1).min(DOUBLINGS_MAX) } else { 0 };
+        answer
+    }
+
     fn timed_out(&self, call: Call, timeout: Duration) -> Timeout<u64> {
         let action = match call {
-            Call::Append => RPCTypes::AppendEntries,
+            Call::Append | Call::Beat => RPCTypes::AppendEntries,
             Call::Vote | Call::PreVote | Call::Abdicate => RPCTypes::Vote,
             Call::Snapshot => RPCTypes::InstallSnapshot,
         };
@@ -115,7 +139,7 @@ impl Peer {
                     let storage = |error| StreamingError::StorageError(read_failed(error));
                     piece.part = body.part(next).await.map_err(storage)?;
                     if piece.part.end <= next {
-                        let found = TransportError::Refused(format!("it asks for record {next}"));
+                        let found = TransportError::Refused(format!("it requested record {next}"));
                         return Err(NetworkError::new(&found).into());
                     }
                 }
@@ -144,18 +168,18 @@ impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        let answer = self.call(Call::Append, encode(&request), option.hard_ttl()).await;
+        let answer = self.paced_call(Call::Append, encode(&request)).await;
         answer.map_err(|failure| self.failed(&failure))
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<u64>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<u64>, RPCError<u64, BasicNode, RaftError<u64>>> {
-        let answer = self.call(Call::Vote, encode(&request), option.hard_ttl()).await;
+        let answer = self.paced_call(Call::Vote, encode(&request)).await;
         answer.map_err(|failure| self.failed(&failure))
     }
 

@@ -33,7 +33,7 @@ pub(super) fn create_if_missing(path: &Path) -> Result<(), JournalError> {
     // can only be a lost journal, never a new one.
     let aside = aside(path);
     let created = fill_new(&aside).and_then(|()| name_it(&aside, path).map_err(fail));
-    let removed = fs::remove_file(&aside);
+    let removed = if aside.exists() { fs::remove_file(&aside) } else { Ok(()) };
     created.and_then(|()| removed.map_err(fail))
 }
 
@@ -58,6 +58,8 @@ fn fill_new(path: &Path) -> Result<(), JournalError> {
 fn name_it(aside: &Path, path: &Path) -> io::Result<()> {
     match fs::hard_link(aside, path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
+        // The file system has no hard links. The lock of the folder keeps other processes out.
+        Err(_) if !path.try_exists()? => fs::rename(aside, path)?,
         done => done?,
     }
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -156,10 +158,10 @@ fn describe(
         }
         Some(bytes) => {
             let surplus = before.actual_bytes - bytes;
-            found.push(format!("{surplus} bytes that do not belong to it were cut off its end"));
+            found.push(format!("{surplus} extraneous bytes were truncated from its end"));
         }
         None if !before.unclean && before.actual_bytes != before.expected_bytes => {
-            found.push("its length was not the one it was closed with".to_owned());
+            found.push("its length has changed since it was closed".to_owned());
         }
         None => {}
     }

@@ -1,12 +1,13 @@
 //! The types with which the journal fills in Raft, and the settings of its timing.
 //! Holds no state and does no work.
 
-use super::elections::LEASE;
+use super::runtime::Runtime;
 use super::snapshot::Body;
 use openraft::{Config, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::ops::Range;
+use wallaby_core::cluster::pace::LEASE_MILLIS_MIN;
 use wallaby_core::ids::Term;
 
 openraft::declare_raft_types!(
@@ -17,6 +18,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = openraft::BasicNode,
         SnapshotData = Body,
+        AsyncRuntime = Runtime,
 );
 
 /// The handle of the running Raft member.
@@ -97,12 +99,12 @@ const PIECE_MS_MAX: u64 = 20_000;
 pub(super) fn settings(ticks: bool) -> Config {
     Config {
         cluster_name: "wallaby".to_owned(),
-        heartbeat_interval: 100,
+        // Liveness is the business of `pulse.rs`, which asks for more of these where it needs them.
+        heartbeat_interval: 300,
         enable_elect: false,
-        // All that these are still for: how long members stand by their leader, and how long a call
-        // for a vote may take.
-        election_timeout_max: LEASE.as_millis() as u64,
-        election_timeout_min: LEASE.as_millis() as u64 - 1,
+        // These only set how long members refuse to vote after an append.
+        election_timeout_max: LEASE_MILLIS_MIN,
+        election_timeout_min: LEASE_MILLIS_MIN - 1,
         install_snapshot_timeout: PIECE_MS_MAX,
         enable_tick: ticks,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_BETWEEN_SNAPSHOTS),

@@ -110,7 +110,7 @@ impl Body {
             change.put(&RECORDS, content)?;
         }
         if kept != extent.kept {
-            return Err(refused(change, format!("{kept} records came of {}", extent.kept)));
+            return Err(refused(change, format!("received {kept} of {} records", extent.kept)));
         }
         change.remove(&INCOMING, ..).map(drop)
     }

@@ -168,7 +168,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     match tokio::task::spawn_blocking(move || work(&shared)).await {
         Ok(done) => done,
         Err(stopped) => {
-            tracing::error!(%stopped, "file work of the journal did not finish");
+            tracing::error!(%stopped, "a journal I/O task did not finish");
             Err(JournalError::Closed { path: store.path.clone() })
         }
     }

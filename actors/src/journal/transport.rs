@@ -23,12 +23,14 @@ pub enum Call {
     Abdicate,
     /// Take these records of a snapshot, for the log no longer reaches back to where you are.
     Snapshot,
+    /// I still lead. Answered without waiting for the log.
+    Beat,
 }
 
 impl Call {
     /// All of them.
-    pub const ALL: [Self; 5] =
-        [Self::Append, Self::Vote, Self::PreVote, Self::Abdicate, Self::Snapshot];
+    pub const ALL: [Self; 6] =
+        [Self::Append, Self::Vote, Self::PreVote, Self::Abdicate, Self::Snapshot, Self::Beat];
 }
 
 /// Carries calls to the other members of a journal. The other side hands the body to
@@ -57,7 +59,7 @@ pub enum TransportError {
     #[error("did not respond in time")]
     TimedOut,
     /// It answered that it could not.
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     Refused(String),
 }
 

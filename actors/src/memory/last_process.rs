@@ -51,15 +51,15 @@ impl LastProcess {
 
 impl fmt::Display for LastProcess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the last process here did not end in order")?;
+        f.write_str("the previous process on this node did not shut down cleanly")?;
         if let Some(taken) = self.note.taken {
-            write!(f, "; when last seen it took {} MB of memory", taken / 1_000_000)?;
+            write!(f, "; when last seen it used {} MB of memory", taken / 1_000_000)?;
         }
         if let Some(limit) = self.note.limit {
-            write!(f, ", and the system grants {} MB", limit / 1_000_000)?;
+            write!(f, ", with a system limit of {} MB", limit / 1_000_000)?;
         }
         if self.was_followed_by_a_kill() {
-            f.write_str("; since then the system has ended a process for want of memory")?;
+            f.write_str("; the OOM killer has killed a process since then")?;
         }
         Ok(())
     }
@@ -111,7 +111,7 @@ fn write_news(path: &Path, known: &mut Option<u64>) {
     let note = Note { taken, limit: limit(), kills: Groups::of_process().kills() };
     let text = serde_json::to_vec(&note).expect("numbers are JSON");
     if let Err(error) = crate::private::write(path, &text) {
-        tracing::debug!(%error, "it is not noted how much memory this process takes");
+        tracing::debug!(%error, "cannot record the memory usage of this process");
     }
 }
 
@@ -149,19 +149,25 @@ mod tests {
         fs::write(&file, note).unwrap();
         let (_second, last) = Process::begin(folder.path()).unwrap();
         let said = last.unwrap().to_string();
-        assert!(said.starts_with("the last process here did not end in order"), "{said}");
+        assert!(
+            said.starts_with("the previous process on this node did not shut down cleanly"),
+            "{said}"
+        );
         assert_eq!(said.contains(" MB of memory"), taken().is_some(), "{said}");
     }
 
     #[test]
     fn no_more_is_said_than_is_known() {
         let said = |note: Note, kills_now| LastProcess { note, kills_now }.to_string();
-        assert_eq!(said(Note::default(), Some(1)), "the last process here did not end in order");
+        assert_eq!(
+            said(Note::default(), Some(1)),
+            "the previous process on this node did not shut down cleanly"
+        );
         let note = Note { taken: Some(990_000_000), limit: Some(1 << 30), kills: Some(1) };
-        let known = "the last process here did not end in order; when last seen it took 990 MB of \
-                     memory, and the system grants 1073 MB";
+        let known = "the previous process on this node did not shut down cleanly; when last seen it used \
+             990 MB of memory, with a system limit of 1073 MB";
         assert_eq!(said(note.clone(), Some(0)), known);
-        let ended = "; since then the system has ended a process for want of memory";
+        let ended = "; the OOM killer has killed a process since then";
         assert_eq!(said(note, Some(2)), known.to_owned() + ended);
     }
 }

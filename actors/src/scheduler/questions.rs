@@ -34,6 +34,8 @@ pub(crate) enum Question {
     Submit { creation: Box<Creation>, priority: u32, held: Vec<Found>, answer: Answered<Submitted> },
     /// Pause, resume, cancel or extend a study.
     Tell { study: StudyId, event: Event, answer: Answered<bool> },
+    /// What draining a node would do to running studies.
+    DrainWarnings { node: NodeId, answer: Answered<Vec<String>> },
     /// Set a study's share.
     Prioritise { study: StudyId, priority: u32, answer: Answered<()> },
     /// Say something of a study.
@@ -54,6 +56,8 @@ pub(crate) enum Question {
     Lacking(Answered<BTreeMap<StudyId, Lacking>>),
     /// Why studies get no further; nothing of those that do.
     Causes(Answered<BTreeMap<StudyId, Vec<Cause>>>),
+    /// The nodes that studies leave out for being slow, and how many times slower they are.
+    SlowNodes(Answered<BTreeMap<StudyId, Vec<(String, f64)>>>),
     /// Say when everything decided so far is durable and ordered.
     Settle(Answered<()>),
     /// What was moved, by study.
@@ -153,6 +157,9 @@ impl SchedulerState {
                 self.take(ClusterEvent::UserSet { name, user });
                 self.when_durable(move || answer.send(()).unwrap_or_default());
             }
+            Question::DrainWarnings { node, answer } => {
+                let _ = answer.send(self.leader.coordinator().drain_warnings(node));
+            }
             Question::Drain { node, answer } => {
                 let _ = answer.send(self.drain(node));
             }
@@ -174,6 +181,11 @@ impl SchedulerState {
                 let coordinator = self.leader.coordinator();
                 let causes = coordinator.studies().map(|(id, _)| (id, coordinator.causes(id)));
                 let _ = answer.send(causes.filter(|(_, causes)| !causes.is_empty()).collect());
+            }
+            Question::SlowNodes(answer) => {
+                let coordinator = self.leader.coordinator();
+                let slow = coordinator.studies().map(|(id, _)| (id, coordinator.slow_nodes(id)));
+                let _ = answer.send(slow.filter(|(_, nodes)| !nodes.is_empty()).collect());
             }
             Question::Settle(answer) => {
                 self.when_durable(move || answer.send(()).unwrap_or_default());
@@ -208,8 +220,7 @@ impl SchedulerState {
             let _ = answer.send(Submitted::DataMissing(missing));
             return;
         }
-        let sizes: Vec<u64> = manifest.partitions.iter().map(|blob| blob.bytes).collect();
-        let placement = self.leader.coordinator().plan(&sizes);
+        let placement = self.leader.coordinator().plan_study(&creation);
         let study = self.leader.coordinator().next_study();
         self.take(ClusterEvent::Created { creation, placement, priority });
         self.when_durable(move || drop(answer.send(Submitted::Begun(study))));

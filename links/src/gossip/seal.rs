@@ -43,13 +43,13 @@ pub enum Refusal {
     #[error("not gossip of this cluster's format")]
     Foreign,
     /// It looks like one of ours, but the seal does not open.
-    #[error("sealed with another cluster secret")]
+    #[error("authenticated with a different cluster secret")]
     OtherSecret,
     /// It was let in before, or is too old to tell.
-    #[error("repeated or late by more than a minute")]
+    #[error("replayed, or delayed by more than a minute")]
     Repeated,
     /// The seal opens, but what is in it is no gossip message.
-    #[error("not a gossip message, although the seal is right")]
+    #[error("authenticated, but not a valid gossip message")]
     Undecodable,
 }
 

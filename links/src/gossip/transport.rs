@@ -56,7 +56,8 @@ impl Transport for SealedTransport {
         let bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner).take();
         let wire = UdpSocket::from_std(bound.context("the gossip socket is already in use")?)?;
         let mut session = [0; 16];
-        getrandom::fill(&mut session).map_err(|error| anyhow::anyhow!("no randomness: {error}"))?;
+        getrandom::fill(&mut session)
+            .map_err(|error| anyhow::anyhow!("cannot get random bytes: {error}"))?;
         Ok(Box::new(Sealed {
             wire,
             codec: Codec::open().await.context("cannot use the loopback interface for gossip")?,
@@ -141,15 +142,16 @@ impl Sealed {
         envelope: ChitchatEnvelope,
     ) -> io::Result<usize> {
         let message = self.codec.encode(envelope).await;
-        let message = message.ok_or_else(|| io::Error::other("the message did not encode"))?;
+        let message = message.ok_or_else(|| io::Error::other("cannot encode the message"))?;
         if message.len() + OVERHEAD_BYTES > MESSAGE_BYTES_MAX {
-            return Err(io::Error::other("the message leaves no room for its seal"));
+            return Err(io::Error::other("the message is too large to add its authentication tag"));
         }
         let mut nonce = [0; 24];
         getrandom::fill(&mut nonce).map_err(io::Error::other)?;
         self.counter += 1;
         let datagram = self.seal.close(nonce, self.session, self.counter, message);
-        let datagram = datagram.ok_or_else(|| io::Error::other("the message did not seal"))?;
+        let datagram =
+            datagram.ok_or_else(|| io::Error::other("cannot authenticate the message"))?;
         self.wire.send_to(&datagram, to).await
     }
 

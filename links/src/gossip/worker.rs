@@ -138,7 +138,7 @@ impl Worker {
         own.values.retain(|key, value| {
             let problem = acceptable(key, value);
             if let Err(problem) = &problem {
-                warn!(key, "refused to gossip a value: {problem}");
+                warn!(key, "cannot gossip a value: {problem}");
             }
             problem.is_ok()
         });
@@ -147,7 +147,7 @@ impl Worker {
         while own.values.len() >= VALUES_MAX
             && let Some((key, _)) = own.values.pop_last()
         {
-            warn!(key, "refused to gossip a value: expected less than {VALUES_MAX}");
+            warn!(key, "cannot gossip a value: expected fewer than {VALUES_MAX} values");
         }
         let mut initial = vec![(ADDRESS_KEY.to_owned(), own.address.clone())];
         initial.extend(own.values.clone());
@@ -190,7 +190,10 @@ impl Worker {
                 // A name takes a moment to resolve; the others need not wait for the next round.
                 () = found.notified() => self.contact_seeds().await,
                 result = &mut ended => {
-                    error!(?result, "gossip has ended by itself: this node no longer sees other nodes");
+                    error!(
+                        ?result,
+                        "gossip stopped unexpectedly: this node no longer sees other nodes"
+                    );
                     break;
                 }
             }
@@ -232,7 +235,7 @@ impl Worker {
         if own.contains_key(key) || own.num_key_values() < VALUES_MAX {
             own.set(key, value);
         } else {
-            warn!(key, "refused to gossip a value: there are {VALUES_MAX} already");
+            warn!(key, "cannot gossip a value: the limit of {VALUES_MAX} is reached");
         }
     }
 
@@ -244,7 +247,7 @@ impl Worker {
         if gap > STANDSTILL {
             warn!(
                 gap_ms = gap.as_millis(),
-                "this process stood still: no node is suspected for now"
+                "this process was stalled: failure detection is suspended for now"
             );
             self.shared.standstills.fetch_add(1, Ordering::Relaxed);
             self.view.distrust(now);

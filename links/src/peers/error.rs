@@ -28,7 +28,7 @@ pub enum LinkError {
         address: String,
     },
     /// The peer speaks another version, or is no node at all.
-    #[error("{address} is of another version: {words}")]
+    #[error("{address} runs a different version: {words}")]
     OtherProtocol {
         /// The peer's address.
         address: String,
@@ -128,7 +128,7 @@ impl LinkError {
                 Self::OtherSecret { address }
             }
             TlsError::AlertReceived(rustls::AlertDescription::NoApplicationProtocol) => {
-                let words = "it does not speak what was asked for".to_owned();
+                let words = "it does not support the requested protocol".to_owned();
                 Self::OtherProtocol { address, words }
             }
             TlsError::AlertReceived(alert) if is_about_certificates(*alert) => {

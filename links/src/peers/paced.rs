@@ -78,7 +78,7 @@ where
                         self.left = left;
                         Some(Ok(frame))
                     }
-                    None => Some(Err("the body is longer than was said".into())),
+                    None => Some(Err("the body is longer than its declared length".into())),
                 }
             }
             Some(Err(error)) => Some(Err(error.into())),

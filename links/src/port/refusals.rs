@@ -18,13 +18,13 @@ pub(super) enum Refusal {
     #[error("it has another cluster secret, or none")]
     Stranger,
     /// What it says is not TLS 1.3.
-    #[error("it speaks something else than TLS 1.3 ({0})")]
+    #[error("it does not use TLS 1.3 ({0})")]
     NotTls(String),
     /// It did not finish its handshake.
     #[error("its handshake took more than {0:?}")]
     Silent(Duration),
     /// It asks for a protocol that is not spoken here, or for none.
-    #[error("it asks for no protocol that is spoken here; it may be another version")]
+    #[error("it requested no supported protocol; it may be a different version")]
     NoProtocol,
     /// There are too many connections of its kind.
     #[error("there are too many {0}")]
@@ -63,14 +63,19 @@ impl Refusals {
     pub(super) fn report(&self, address: IpAddr, refusal: &Refusal) {
         if let Refusal::Lost(error) = refusal {
             // Scans and health checks connect and go away.
-            return tracing::debug!(peer = %address, "lost a connection in its handshake: {error}");
+            return tracing::debug!(
+                peer = %address,
+                "lost a connection during its handshake: {error}"
+            );
         }
         let Some(Due { about, times }) = note(&self.of_peers, address) else { return };
         match about {
             Some(address) => {
                 tracing::warn!(times, "rejected a connection from {address}: {refusal}");
             }
-            None => tracing::warn!(times, "rejected connections from many others: {refusal}"),
+            None => {
+                tracing::warn!(times, "rejected connections from many other addresses: {refusal}")
+            }
         }
     }
 

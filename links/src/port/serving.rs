@@ -48,7 +48,7 @@ async fn check_protocol(request: Request, next: Next) -> Response {
 fn other_protocol(spoken: &str) -> Response {
     let own = Protocols::own();
     let words =
-        format!("the request names {spoken}, this node speaks {own}: upgrade the older of the two");
+        format!("the request uses {spoken}, this node uses {own}: upgrade the older of the two");
     let body = axum::Json(serde_json::json!({ "error": words }));
     (StatusCode::UPGRADE_REQUIRED, body).into_response()
 }

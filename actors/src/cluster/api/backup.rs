@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 const PIECES_MAX: usize = 2;
 
 pub(super) async fn records(State(context): State<ApiContext>) -> Result<Response, Refusal> {
-    let none = || Refusal::no_leader("this node keeps no journal");
+    let none = || Refusal::no_leader("this node has no journal");
     let export = context.journal().ok_or_else(none)?.export().await;
     let refuse =
         |error: JournalError| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());

@@ -1,6 +1,7 @@
 //! What the handlers of a node's HTTP interface work with.
 
 use super::answers::Refusal;
+use super::shards::DataRoots;
 use crate::blobs::BlobStore;
 use crate::directory::{Directory, Listing, Presence, keys};
 use crate::history::History;
@@ -33,6 +34,7 @@ struct Inner {
     peers: Peers,
     directory: Directory,
     blobs: Arc<BlobStore>,
+    roots: DataRoots,
     voter: OnceLock<VoterSide>,
     /// The cluster whose leader has written to this node's journal, which is not there.
     invited: watch::Sender<Option<ClusterId>>,
@@ -48,10 +50,22 @@ impl ApiContext {
         id: NodeId,
         (name, boot, version): (String, u64, String),
         (peers, directory, blobs): (Peers, Directory, Arc<BlobStore>),
+        roots: DataRoots,
     ) -> Self {
         let (began, voter, invited) = (Instant::now(), OnceLock::new(), watch::Sender::new(None));
-        let inner =
-            Inner { id, name, boot, began, version, peers, directory, blobs, voter, invited };
+        let inner = Inner {
+            id,
+            name,
+            boot,
+            began,
+            version,
+            peers,
+            directory,
+            blobs,
+            roots,
+            voter,
+            invited,
+        };
         Self(Arc::new(inner))
     }
 
@@ -107,6 +121,10 @@ impl ApiContext {
 
     pub(crate) fn blobs(&self) -> Arc<BlobStore> {
         Arc::clone(&self.0.blobs)
+    }
+
+    pub(crate) fn data_roots(&self) -> &DataRoots {
+        &self.0.roots
     }
 
     pub(crate) fn voter(&self) -> Option<&VoterSide> {

@@ -29,7 +29,7 @@ pub(super) async fn list(
     State(context): State<ApiContext>,
     Query(reading): Query<Reading>,
 ) -> Result<Json<Vec<EventInfo>>, Refusal> {
-    let none = || Refusal::no_leader("this node keeps no journal");
+    let none = || Refusal::no_leader("this node has no journal");
     let history = &context.voter().ok_or_else(none)?.history;
     let deadline = Instant::now() + Duration::from_millis(reading.wait).min(WAIT_MAX);
     let mut folded = history.folded();

@@ -27,7 +27,8 @@ pub(super) async fn label(
     match context.change(ask).await? {
         true => Ok(StatusCode::NO_CONTENT.into_response()),
         false => {
-            let error = format!("all notes and tags: expected at most {LABEL_CHARS_MAX} letters");
+            let error =
+                format!("all notes and tags: expected at most {LABEL_CHARS_MAX} characters");
             Err(Refusal::new(StatusCode::BAD_REQUEST, error))
         }
     }

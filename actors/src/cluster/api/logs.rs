@@ -34,7 +34,7 @@ pub(super) async fn of_this(
 ) -> Result<Bytes, Refusal> {
     let read = move || logs::read(&context.blobs(), StudyId(study), TrialId(trial), after);
     let read = tokio::task::spawn_blocking(read).await;
-    let none = || Refusal::new(StatusCode::NOT_FOUND, "it has printed nothing here");
+    let none = || Refusal::new(StatusCode::NOT_FOUND, "no logs for this trial on this node");
     Ok(read.map_err(|_| none())?.map_err(|_| none())?.into())
 }
 

@@ -39,7 +39,7 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Result<Json<Membe
 
 /// What the journal tells of members, and who votes now.
 fn known(context: &ApiContext) -> Result<(Members, Leadership), Refusal> {
-    let voter = context.voter().ok_or_else(|| Refusal::no_leader("this node does not lead"))?;
+    let voter = context.voter().ok_or_else(|| Refusal::no_leader("this node is not the leader"))?;
     let members = voter.history.read(|catalog| catalog.members().clone());
     Ok((members, voter.journal.leadership().borrow().clone()))
 }
@@ -76,7 +76,7 @@ pub(super) async fn set_voters(
 ) -> Result<StatusCode, Refusal> {
     let body: VotersBody = read_json(&body)?;
     if !is_voters(body.voters) {
-        let error = format!("{} nodes cannot vote, expected 1, 3, 5 or 7", body.voters);
+        let error = format!("cannot have {} voters, expected 1, 3, 5 or 7", body.voters);
         return Err(Refusal::new(StatusCode::BAD_REQUEST, error));
     }
     order(&context, MemberOrder::Voters(body.voters)).await
@@ -92,7 +92,9 @@ pub(super) async fn command(
     let there = context.directory().numbered(node).is_some_and(|l| l.presence != Presence::Left);
     let conflict = |error: String| Refusal::new(StatusCode::CONFLICT, error);
     match command.as_str() {
-        "promote" if !there => Err(conflict(format!("{name:?} is not there, and cannot vote"))),
+        "promote" if !there => {
+            Err(conflict(format!("{name:?} is offline and cannot become a voter")))
+        }
         "promote" => order(&context, MemberOrder::Promoted(node)).await,
         "demote" => {
             let spare = |listing: &Listing| {
@@ -104,7 +106,7 @@ pub(super) async fn command(
             let few = now.voters.len() <= members.voters as usize;
             if few && now.voters.contains(&node) && !context.directory().all().iter().any(spare) {
                 return Err(conflict(format!(
-                    "no other node is there to vote in place of {name:?}: start one, or lower the \
+                    "no other live node can replace {name:?} as a voter: start one, or lower the \
                      number of voters first (`wallaby members target N`)"
                 )));
             }
@@ -143,9 +145,8 @@ fn find(
             Err(Refusal::new(StatusCode::NOT_FOUND, error))
         }
         [first, second, ..] => {
-            let error = format!(
-                "{name:?} is the name of two members, expected the number of one: {first} or {second}"
-            );
+            let error =
+                format!("two members are named {name:?}, expected a node ID: {first} or {second}");
             Err(Refusal::new(StatusCode::CONFLICT, error))
         }
     }

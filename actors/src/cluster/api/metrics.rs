@@ -52,11 +52,11 @@ pub(super) async fn page(State(context): State<ApiContext>) -> Response {
 
 fn add_node(page: &mut Page, context: &ApiContext) {
     let build = [(context.version(), 1.0)];
-    page.family(Kind::Gauge, "wallaby_build_info", "The version that runs.", "version", build);
+    page.family(Kind::Gauge, "wallaby_build_info", "The running version.", "version", build);
     let start = context.boot() as f64 / 1e9;
-    page.add(Kind::Gauge, "process_start_time_seconds", "When the process started.", start);
+    page.add(Kind::Gauge, "process_start_time_seconds", "Start time of the process.", start);
     if let Some(bytes) = resident_bytes() {
-        let (name, help) = ("process_resident_memory_bytes", "Memory that the process takes.");
+        let (name, help) = ("process_resident_memory_bytes", "Memory used by the process.");
         page.add(Kind::Gauge, name, help, bytes as f64);
     }
     // What the node tells the others is as good here.
@@ -66,8 +66,13 @@ fn add_node(page: &mut Page, context: &ApiContext) {
     let states = [("busy", busy), ("idle", (slots - busy).max(0.0))];
     page.family(Kind::Gauge, "wallaby_slots", "Slots of this node.", "state", states);
     let (bytes, partitions) = (number(keys::BYTES), number(keys::PARTITIONS));
-    page.add(Kind::Gauge, "wallaby_blob_bytes", "Partitions and checkpoints stored here.", bytes);
-    page.add(Kind::Gauge, "wallaby_partitions", "Partitions of data stored here.", partitions);
+    page.add(
+        Kind::Gauge,
+        "wallaby_blob_bytes",
+        "Partitions and checkpoints stored on this node.",
+        bytes,
+    );
+    page.add(Kind::Gauge, "wallaby_partitions", "Data partitions stored on this node.", partitions);
 }
 
 fn add_work(page: &mut Page) {
@@ -76,17 +81,17 @@ fn add_work(page: &mut Page) {
     add("wallaby_units_finished_total", "Units that ended with a result.", finished as f64);
     add("wallaby_units_failed_total", "Units that ended without a result.", failed as f64);
     let seconds = count::UNIT_MILLIS.get() as f64 / 1e3;
-    add("wallaby_unit_seconds_total", "Time that units took.", seconds);
+    add("wallaby_unit_seconds_total", "Time spent running units.", seconds);
 }
 
 fn add_traffic(page: &mut Page) {
     let (hops, hop_bytes) = (count::HOPS.get() as f64, count::HOP_BYTES.get() as f64);
     let (copies, copy_bytes) = (count::COPIES.get() as f64, count::COPY_BYTES.get() as f64);
     let mut add = |name, help, value| page.add(Kind::Counter, name, help, value);
-    add("wallaby_hops_total", "Trials that came here from another node.", hops);
-    add("wallaby_hop_bytes_total", "Bytes of checkpoints that came with them.", hop_bytes);
-    add("wallaby_copies_total", "Blobs that were copied here for safety, or as data.", copies);
-    add("wallaby_copy_bytes_total", "Bytes of these blobs.", copy_bytes);
+    add("wallaby_hops_total", "Trials that hopped to this node from another.", hops);
+    add("wallaby_hop_bytes_total", "Checkpoint bytes received for hops.", hop_bytes);
+    add("wallaby_copies_total", "Blobs copied to this node as replicas or as data.", copies);
+    add("wallaby_copy_bytes_total", "Bytes of blobs copied to this node.", copy_bytes);
     let classes = ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(&HTTP_ANSWERS[1..]);
     let answers = classes.map(|(class, counter)| (class, counter.get() as f64));
     let (name, help) = ("wallaby_http_answers_total", "HTTP responses.");
@@ -98,22 +103,23 @@ fn add_cluster(page: &mut Page, context: &ApiContext) {
     let number = |presence| all.iter().filter(|it| it.presence == presence).count() as f64;
     let (alive, suspected) = (number(Presence::Alive), number(Presence::Suspected));
     let states = [("alive", alive), ("suspected", suspected), ("left", number(Presence::Left))];
-    page.family(Kind::Gauge, "wallaby_nodes", "Nodes as gossip sees them here.", "state", states);
+    page.family(Kind::Gauge, "wallaby_nodes", "Nodes in this node's gossip view.", "state", states);
     let leads = f64::from(u8::from(context.leads()));
-    page.add(Kind::Gauge, "wallaby_leader", "Whether this node leads.", leads);
+    page.add(Kind::Gauge, "wallaby_leader", "Whether this node is the leader.", leads);
     let (name, won) = ("wallaby_elections_won_total", count::ELECTIONS_WON.get() as f64);
-    page.add(Kind::Counter, name, "How often this node became the leader.", won);
+    page.add(Kind::Counter, name, "Number of times this node became the leader.", won);
 }
 
 /// Only nodes that vote keep a journal.
 async fn add_journal(page: &mut Page, context: &ApiContext) {
     let Some(journal) = context.journal() else { return };
     let mut add = |name, help, value| page.add(Kind::Gauge, name, help, value);
-    add("wallaby_journal_term", "The newest term known here.", journal.term().0 as f64);
+    add("wallaby_journal_term", "The latest term known to this node.", journal.term().0 as f64);
     if let Ok(size) = journal.size().await {
-        add("wallaby_journal_entries", "Entries that the journal has.", size.records as f64);
-        add("wallaby_journal_bytes", "Size of the journal's file.", size.bytes as f64);
-        let (name, help) = ("wallaby_journal_records_total", "Entries that the journal ever got.");
+        add("wallaby_journal_entries", "Entries currently in the journal.", size.records as f64);
+        add("wallaby_journal_bytes", "Size of the journal file.", size.bytes as f64);
+        let (name, help) =
+            ("wallaby_journal_records_total", "Entries ever appended to the journal.");
         page.add(Kind::Counter, name, help, *journal.applied().borrow() as f64);
     }
 }

@@ -47,9 +47,9 @@ pub(super) fn require_majority_without(
     }
     let (all, name) = (voters.len(), context.name_of(leaving));
     let error = format!(
-        "without {name:?} only {staying} of {all} voters would be there, expected more than half: \
-         start another node first, or let one that is there vote in its place \
-         (`wallaby members demote {name}`)"
+        "without {name:?} only {staying} of {all} voters would be online, expected more than \
+         half: start another node first, or hand its vote to a live node (`wallaby members \
+         demote {name}`)"
     );
     Err(Refusal::new(StatusCode::CONFLICT, error))
 }
@@ -81,6 +81,7 @@ fn info(listing: &Listing, leader: Option<NodeId>) -> NodeInfo {
             _ => listing.number(keys::RUNNING).unwrap_or_default(),
         },
         numerics: text(keys::NUMERICS),
+        device: listing.value(keys::DEVICE).map(str::to_owned),
         bytes: listing.number(keys::BYTES).unwrap_or_default(),
         memory: listing.number(keys::MEMORY).unwrap_or_default(),
         gpus: listing.number(keys::GPUS),
@@ -100,6 +101,17 @@ pub(super) fn state_of(listing: &Listing) -> NodeState {
     }
 }
 
+/// What draining a node would do to running studies.
+pub(super) async fn drain_warnings(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+) -> Result<Json<Vec<String>>, Refusal> {
+    let Some(node) = context.directory().named(&name).and_then(|listing| listing.id()) else {
+        return Ok(Json(Vec::new()));
+    };
+    Ok(Json(context.ask(|answer| Question::DrainWarnings { node, answer }).await?))
+}
+
 pub(super) async fn drain(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
@@ -109,8 +121,8 @@ pub(super) async fn drain(
     let node = listing.and_then(|listing| listing.id());
     let unknown = || {
         let error = format!(
-            "no node {name:?} is there; `wallaby nodes` lists them, and `wallaby members remove` lets \
-             one go that is dead"
+            "no live node {name:?}; `wallaby nodes` lists them, and `wallaby members remove` \
+             removes a dead one"
         );
         Refusal::new(StatusCode::NOT_FOUND, error)
     };

@@ -73,7 +73,7 @@ async fn to_leader(context: &ApiContext, request: Request) -> Result<Response, R
     let (peers, changes) = (context.peers(), parts.method != Method::GET);
     match peers.open(&address, parts.method, path_and_query, &marks, body, ANSWER).await {
         Err(error @ (LinkError::TimedOut { .. } | LinkError::Broken { .. })) if changes => {
-            Err(Refusal::unknown_outcome(format!("the leader has not answered: {error}")))
+            Err(Refusal::unknown_outcome(format!("no response from the leader: {error}")))
         }
         asked => pass_back(asked),
     }
@@ -141,7 +141,7 @@ pub(super) async fn anywhere(
         let error = format!("{} may have it, and is unreachable", silent.join(", "));
         return Refusal::no_leader(error).into_response();
     }
-    Refusal::new(StatusCode::NOT_FOUND, "no node that is there has this blob").into_response()
+    Refusal::new(StatusCode::NOT_FOUND, "no live node has this blob").into_response()
 }
 
 /// An answer that tells which node it comes from.

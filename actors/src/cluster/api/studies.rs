@@ -8,6 +8,7 @@ use super::super::api_types::{
 use super::answers::Refusal;
 use super::asker::Asker;
 use super::context::ApiContext;
+use crate::cluster::api_types::ExcludedNode;
 use crate::exchange::STAMP;
 use crate::history::History;
 use crate::scheduler::{Found, Lacking, Question, Submitted};
@@ -19,6 +20,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::JoinSet;
+use wallaby_core::cluster::Catalog;
 use wallaby_core::cluster::{
     Cause, Listed, Moved, PRIORITIES, PRIORITY, StudyId, want_of_majority,
 };
@@ -44,7 +46,7 @@ type Running = Vec<(StudyId, Try, Moment)>;
 
 /// What this node's journal tells. Requests that need it are passed on by nodes that keep none.
 pub(super) fn history(context: &ApiContext) -> Result<&History, Refusal> {
-    let none = || Refusal::no_leader("this node keeps no journal");
+    let none = || Refusal::no_leader("this node has no journal");
     context.voter().map(|voter| &voter.history).ok_or_else(none)
 }
 
@@ -53,7 +55,7 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Result<Response, 
     let volatile = Volatile::ask(&context).await;
     let infos = history.read(|catalog| {
         let studies = catalog.studies();
-        studies.map(|(id, listed)| info(id, listed, &volatile)).collect::<Vec<_>>()
+        studies.map(|(id, listed)| info(catalog, id, listed, &volatile)).collect::<Vec<_>>()
     });
     Ok(Json(infos).into_response())
 }
@@ -64,8 +66,9 @@ pub(super) async fn show(
 ) -> Result<Response, Refusal> {
     let history = history(&context)?;
     let volatile = Volatile::ask(&context).await;
-    let found = history
-        .read(|catalog| catalog.named(&name).map(|(id, listed)| info(id, listed, &volatile)));
+    let found = history.read(|catalog| {
+        catalog.named(&name).map(|(id, listed)| info(catalog, id, listed, &volatile))
+    });
     Ok(Json(found.ok_or_else(|| unknown(&context, &name))?).into_response())
 }
 
@@ -85,6 +88,7 @@ struct Volatile {
     moved: BTreeMap<StudyId, Moved>,
     lacking: Option<BTreeMap<StudyId, Lacking>>,
     causes: BTreeMap<StudyId, Vec<Cause>>,
+    slow: BTreeMap<StudyId, Vec<(String, f64)>>,
     /// Why no study at all gets any further.
     of_all: Option<Cause>,
 }
@@ -96,6 +100,7 @@ impl Volatile {
             moved: context.ask(Question::Traffic).await.unwrap_or_default(),
             lacking: context.ask(Question::Lacking).await.ok(),
             causes: context.ask(Question::Causes).await.unwrap_or_default(),
+            slow: context.ask(Question::SlowNodes).await.unwrap_or_default(),
             of_all: want_of_majority(&context.voters_heard()),
         }
     }
@@ -119,11 +124,33 @@ fn untold(listed: &Listed) -> bool {
     rests && document().is_ok_and(|document| document["run"]["webhook"].is_string())
 }
 
-fn info(id: StudyId, listed: &Listed, volatile: &Volatile) -> StudyInfo {
+fn excluded(
+    catalog: &Catalog,
+    id: StudyId,
+    listed: &Listed,
+    volatile: &Volatile,
+) -> Vec<ExcludedNode> {
+    let node =
+        |node, reason: &str, detail| ExcludedNode { node, reason: reason.to_owned(), detail };
+    // A node that is no member any more has no name.
+    let name = |id: NodeId| Some(catalog.members().named(id)?.name.clone());
+    let quarantined = listed.study.health.quarantined();
+    let quarantined = quarantined
+        .filter_map(|(id, error)| Some(node(name(id)?, "quarantined", error.to_owned())));
+    let slow = volatile.slow.get(&id).into_iter().flatten().map(|(name, times)| {
+        node(name.clone(), "slow", format!("about {times:.0} times slower than others"))
+    });
+    quarantined.chain(slow).collect()
+}
+
+fn info(catalog: &Catalog, id: StudyId, listed: &Listed, volatile: &Volatile) -> StudyInfo {
     let study = &listed.study;
     let (phase, cause) = match &study.phase {
         Phase::Running => (StudyPhase::Running, None),
         Phase::Paused(cause) => (StudyPhase::Paused, Some(pause_words(cause))),
+        Phase::Ended(_) if study.gave_up() => {
+            (StudyPhase::Ended, Some("its first trials all failed with the same error".to_owned()))
+        }
         Phase::Ended(cause) => (StudyPhase::Ended, Some(end_words(*cause).to_owned())),
     };
     let moved = volatile.moved.get(&id).copied().unwrap_or_default();
@@ -141,7 +168,9 @@ fn info(id: StudyId, listed: &Listed, volatile: &Volatile) -> StudyInfo {
         trials_done: study.trials.iter().filter(|trial| trial.end.is_some()).count() as u64,
         trials_failed: failures.iter().map(|group| group.trials.len() as u64).sum(),
         failures,
+        excluded: excluded(catalog, id, listed, volatile),
         trials_max: study.trials_max(),
+        lag_limit: study.lag_limit(),
         units_done: study.commits,
         metric: study.creation.spec.objective.metric.clone(),
         best: best.map(|(trial, best)| BestInfo { trial: trial.0, objective: best.value }),
@@ -267,7 +296,7 @@ pub(super) async fn command(
         "resume" => Event::ResumeRequested,
         "cancel" => Event::CancelRequested,
         _ => {
-            let error = format!("{command:?} is no command, expected pause, resume or cancel");
+            let error = format!("{command:?} is not a command, expected pause, resume or cancel");
             return Err(Refusal::new(StatusCode::NOT_FOUND, error));
         }
     };
@@ -291,9 +320,22 @@ async fn tell(
     Err(Refusal::new(StatusCode::CONFLICT, expected))
 }
 
+/// Makes a change count once, however often it is sent.
+#[derive(Deserialize)]
+pub(super) struct Idempotency {
+    key: Option<String>,
+}
+
+impl Idempotency {
+    fn key(&self) -> Result<Option<Digest>, Refusal> {
+        self.key.as_deref().map(read_digest).transpose()
+    }
+}
+
 pub(super) async fn extend(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
+    Query(once): Query<Idempotency>,
     asker: Asker,
     body: Bytes,
 ) -> Result<Response, Refusal> {
@@ -301,18 +343,23 @@ pub(super) async fn extend(
     if budget.trial_timeout_seconds.is_some() {
         require_format_3(&context, "budget.trial_timeout")?;
     }
+    if budget.lag.is_some() {
+        require_format_3(&context, "a change of search.lag")?;
+    }
     let study = study_named(&context, &name)?;
     let spec = history(&context)?
         .read(|catalog| Some(catalog.study(study)?.study.creation.spec.clone()))
         .ok_or_else(|| Refusal::no_study(&name))?;
     let refused = |error: SpecError| Refusal::new(StatusCode::BAD_REQUEST, error.to_string());
     Spec { budget, ..spec }.check().map_err(refused)?;
-    tell(&context, study, Event::BudgetWanted(budget), asker, cancelled(&name)).await
+    tell(&context, study, Event::BudgetWanted(budget).once(once.key()?), asker, cancelled(&name))
+        .await
 }
 
 pub(super) async fn enqueue(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
+    Query(once): Query<Idempotency>,
     asker: Asker,
     body: Bytes,
 ) -> Result<Response, Refusal> {
@@ -322,7 +369,8 @@ pub(super) async fn enqueue(
     };
     let config: Config = decode(&body).map_err(refused)?;
     let study = study_named(&context, &name)?;
-    tell(&context, study, Event::ConfigWanted(config), asker, cancelled(&name)).await
+    tell(&context, study, Event::ConfigWanted(config).once(once.key()?), asker, cancelled(&name))
+        .await
 }
 
 pub(super) async fn retry(
@@ -472,6 +520,9 @@ async fn find_data(context: &ApiContext, creation: &Creation) -> Result<Vec<Foun
         creation.manifest.blobs().map(|blob| (blob.digest, blob.bytes)).collect();
     let digests: Vec<Digest> = blobs.iter().map(|(digest, _)| *digest).collect();
     let planned = context.ask(|answer| Question::Plan { blobs, answer }).await?;
+    if creation.manifest.is_in_place() {
+        return Ok(super::shards::find_all(context, digests.into_iter().collect()).await);
+    }
     let all: Vec<NodeId> = context.directory().all().iter().filter_map(|l| l.id()).collect();
     let mut asking = JoinSet::new();
     for ((digest, holders), held) in digests.iter().zip(planned.placement).zip(planned.held) {
@@ -503,7 +554,7 @@ async fn find_blob(context: ApiContext, digest: Digest, nodes: Vec<NodeId>) -> O
 
 fn name_taken(name: &str) -> Refusal {
     let error = format!(
-        "there is another study {name:?}: its study file, its seed, its code or its data differs; choose \
+        "a different study named {name:?} exists: its study file, its seed, its code or its data differs; choose \
          another name with --name"
     );
     Refusal::new(StatusCode::CONFLICT, error)
@@ -522,6 +573,6 @@ pub(super) fn read_json<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T
 }
 
 fn read_digest(text: &str) -> Result<Digest, Refusal> {
-    let bad = || format!("{text:?} is no digest: expected 64 hexadecimal digits");
+    let bad = || format!("{text:?} is not a digest: expected 64 hexadecimal digits");
     Digest::from_hex(text).ok_or_else(|| Refusal::new(StatusCode::BAD_REQUEST, bad()))
 }

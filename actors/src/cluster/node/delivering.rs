@@ -19,7 +19,7 @@ pub(super) async fn read_letters(
 ) {
     let mut unreadable = Complaints::default();
     while let Some((from, bytes)) = letters.recv().await {
-        let life = Life::parse(&from).ok_or_else(|| "its sender has no name".to_owned());
+        let life = Life::parse(&from).ok_or_else(|| "its sender name is invalid".to_owned());
         match life.and_then(|life| Ok((life, Letter::decode(&bytes)?))) {
             Ok((from, letter)) => {
                 let lead = lead.borrow().clone();
@@ -30,7 +30,7 @@ pub(super) async fn read_letters(
             Err(why) => {
                 if let Some(due) = unreadable.note(Instant::now(), from) {
                     let from = due.about.as_deref().unwrap_or("many");
-                    tracing::warn!(from, why, times = due.times, "a message that cannot be read");
+                    tracing::warn!(from, why, times = due.times, "received an undecodable message");
                 }
             }
         }

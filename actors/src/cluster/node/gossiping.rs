@@ -164,7 +164,7 @@ async fn follow(
             tracing::warn!(
                 node,
                 address,
-                "rejected a node: it speaks {protocol}, expected {}",
+                "rejected a node: it uses {protocol}, expected {}",
                 Protocols::own()
             );
             continue;
@@ -174,7 +174,7 @@ async fn follow(
             Change::Joined(member) => {
                 let life = Life::new(&member.name, member.boot);
                 if life != me {
-                    tracing::info!(node = member.name, address = member.address, "a node is here");
+                    tracing::info!(node = member.name, address = member.address, "a node is up");
                     if member.name != me.name.as_ref() && namesakes.is_number_of(member) {
                         tokio::spawn(namesakes.clone().meet(member.clone()));
                     }
@@ -183,9 +183,9 @@ async fn follow(
             }
             Change::Updated(_) | Change::Trusted { .. } => {}
             Change::Namesake(member) => _ = tokio::spawn(namesakes.clone().meet(member.clone())),
-            Change::Suspected { name, .. } => tracing::warn!(node = name, "a node is silent"),
+            Change::Suspected { name, .. } => tracing::warn!(node = name, "a node is unresponsive"),
             Change::Left { name, boot } => {
-                tracing::warn!(node = name, "a node is gone");
+                tracing::warn!(node = name, "a node is down");
                 Sessions::drop(&sessions, &Life::new(name, *boot).to_string());
             }
         }
@@ -234,7 +234,7 @@ impl Namesakes {
             return tracing::warn!(
                 name,
                 address,
-                "another node with this node's name or number is refused"
+                "rejected another node with this node's name or ID"
             );
         }
         let taken = match copied {

@@ -99,7 +99,7 @@ impl Keeper {
             joined => joined?,
         };
         if let Some(torn) = recovery.torn {
-            tracing::warn!(torn, "the journal was not closed in order");
+            tracing::warn!(torn, "the journal was not closed cleanly");
         }
         // Only now: without its journal the number would be given up.
         self.folder.belong_to(cluster, true)?;
@@ -189,7 +189,8 @@ impl Keeper {
             }
         }
         let begun = self.folder.begin_again(boot(), None).map_err(ClusterNodeError::from);
-        let why = format!("cluster {cluster} continues as another one, which this node joins");
+        let why =
+            format!("cluster {cluster} was replaced by a recovered cluster, which this node joins");
         let _ = self.fail.send(begun.err().unwrap_or(ClusterNodeError::BeginsAgain(why))).await;
     }
 

@@ -5,7 +5,7 @@ use super::node_folder::NodeFolder;
 use super::seeds::{Asker, Seeds};
 use super::{ClusterNodeArgs, ClusterNodeError, died};
 use crate::blobs::BlobStore;
-use crate::cluster::api::{self, ApiContext};
+use crate::cluster::api::{self, ApiContext, DataRoots};
 use crate::cluster::identity::Identity;
 use crate::cluster::post::Post;
 use crate::cluster::sessions::{Sessions, SessionsArgs};
@@ -65,13 +65,16 @@ impl Links {
         let peers = Peers::new(Arc::clone(&identity));
         let directory = Directory::default();
         folder.me().cluster.into_iter().for_each(|cluster| directory.belong_to(cluster));
-        let blobs = BlobStore::open(&folder.blobs())?;
+        let blobs = BlobStore::open(&folder.blobs())?.with_chunk_cache();
         let blobs = Arc::new(blobs.with_buffers(args.memory.shares().transfers));
         let me = folder.me();
         let (id, name, belongs) = (me.node(), me.name.clone(), me.cluster.is_some());
-        let context = ApiContext::new(id, (name.clone(), boot, args.version.clone()), {
-            (peers.clone(), directory.clone(), Arc::clone(&blobs))
-        });
+        let context = ApiContext::new(
+            id,
+            (name.clone(), boot, args.version.clone()),
+            (peers.clone(), directory.clone(), Arc::clone(&blobs)),
+            DataRoots::new(args.data_roots.clone()),
+        );
         // Before gossip: the system may choose its address, and others must be told.
         let (streams, streamed) = mpsc::channel(STREAMS_MAX);
         let port = Port::bind(args.listen, identity, api::router(context.clone()), streams)?;
@@ -134,6 +137,8 @@ fn gossip(
         (keys::SLOTS.to_owned(), args.slots.to_string()),
         (keys::VERSION.to_owned(), args.version.clone()),
         (keys::NUMERICS.to_owned(), args.numerics.to_string()),
+        (keys::DEVICE.to_owned(), args.device.clone()),
+        (keys::VOTERS.to_owned(), args.voters.to_string()),
         (keys::MEMORY.to_owned(), args.memory.shares().memory.to_string()),
     ]);
     values.extend(own_protocols());

@@ -4,6 +4,7 @@ use super::ClusterNodeError;
 use crate::cluster::identity::{Identity, IdentityError};
 use crate::journal::format1;
 use crate::private;
+use crate::private::cannot_lock;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
@@ -37,7 +38,7 @@ impl LockedFolder {
             // What cannot be read is told when the folder is taken.
             Ok(_) | Err(IdentityError::File { .. }) => true,
             Err(error) => {
-                tracing::warn!(%error, "a data folder is passed over");
+                tracing::warn!(%error, "skipping a data folder");
                 false
             }
         };
@@ -67,7 +68,7 @@ impl LockedFolder {
             Err(TryLockError::WouldBlock) => {
                 Err(ClusterNodeError::InUse { path: folder.to_owned() })
             }
-            Err(TryLockError::Error(source)) => Err(fail(source)),
+            Err(TryLockError::Error(source)) => Err(fail(cannot_lock(&source, "--data"))),
         }
     }
 }

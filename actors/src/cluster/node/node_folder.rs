@@ -34,7 +34,8 @@ impl NodeFolder {
             Some(known) if known.journal && !journal.exists() => {
                 tracing::warn!(
                     journal = %journal.display(),
-                    "the journal is gone: this node joins as a new one, without a vote at first"
+                    "the journal is missing: this node joins as a new one, initially as a \
+                     non-voter"
                 );
                 Identity { cluster: known.cluster, ..new() }
             }

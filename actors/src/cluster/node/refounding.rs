@@ -34,21 +34,24 @@ pub enum RefoundingError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// Something lies in the folder that would be lost.
-    #[error("{path} has the data of a node, expected an empty or a new folder", path = path.display())]
+    #[error(
+        "{path} already holds a node's data, expected an empty or new folder",
+        path = path.display()
+    )]
     Occupied {
         /// The folder.
         path: PathBuf,
     },
     /// It goes on without the others already.
-    #[error("node {name:?} is the only voter already: start it")]
+    #[error("node {name:?} is already the only voter: start it")]
     Alone {
         /// The node.
         name: String,
     },
     /// The cluster goes on without this node.
     #[error(
-        "nothing is lost: {leader} leads this cluster, and {there} of its {voters} voters are there; start \
-         this node, and it takes part again"
+        "no recovery is needed: {leader} is the leader of this cluster, and {there} of its \
+         {voters} voters are online; start this node to rejoin"
     )]
     Lives {
         /// The name of the leader.
@@ -59,7 +62,10 @@ pub enum RefoundingError {
         voters: usize,
     },
     /// There is nothing to begin anew with.
-    #[error("{path} has no journal of node {name:?}: it has never voted from there", path = path.display())]
+    #[error(
+        "{path} has no journal of node {name:?}: the node was never a voter with this folder",
+        path = path.display()
+    )]
     NoJournal {
         /// The folder.
         path: PathBuf,
@@ -192,7 +198,8 @@ impl Refounding {
         let name = || -> io::Result<()> {
             if journal.exists() {
                 absent_or(fs::remove_file(&former))?;
-                fs::hard_link(&journal, &former)?;
+                fs::hard_link(&journal, &former)
+                    .or_else(|_| fs::copy(&journal, &former).map(drop))?;
             }
             fs::rename(&self.aside, &journal)?;
             File::open(&self.folder.path)?.sync_all()

@@ -100,7 +100,7 @@ impl Seeds {
                     // Others may answer meanwhile.
                     tokio::time::sleep(AGAIN).await;
                     if asker.belongs || self.have_answered() {
-                        tracing::warn!(seed, "a seed is no node of this cluster: {refusal}");
+                        tracing::warn!(seed, "a seed is not a node of this cluster: {refusal}");
                         return self.note(&seed, Seed::Stranger);
                     }
                     // Whoever would hear it has ended already.

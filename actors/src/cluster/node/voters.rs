@@ -73,7 +73,7 @@ impl Voters {
                 changed = self.args.lead.changed() => if changed.is_err() { return },
                 death = self.args.deaths.recv(), if deadly => match death {
                     Some((dead, boot)) => if self.should_succeed(&now, dead, boot) {
-                        tracing::info!(leader = dead.0, "the leader is dead: this node stands for election");
+                        tracing::info!(leader = dead.0, "the leader is dead: starting an election");
                         // A journal that has stopped says so above.
                         let _ = self.args.journal.elect().await;
                     },
@@ -202,7 +202,7 @@ async fn make(journal: Journal, change: VoterChange, says: bool) {
         }
     };
     match made {
-        Ok(()) => tracing::info!(?change, "the voters change"),
+        Ok(()) => tracing::info!(?change, "changing the voters"),
         Err(error) if says => tracing::warn!(%error, ?change, "the voters cannot be changed yet"),
         Err(error) => tracing::debug!(%error, ?change, "the voters cannot be changed yet"),
     }

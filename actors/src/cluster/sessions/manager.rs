@@ -243,7 +243,7 @@ impl Manager {
     fn accept(&mut self, stream: ActorStream) {
         let peer = stream.peer.ip();
         if self.unready.len() >= UNREADY_MAX {
-            return self.complain(peer, "there are too many that are no sessions yet");
+            return self.complain(peer, "too many pending handshakes");
         }
         let (line, cut) = super::line::open(&self.lines, stream.stream);
         let label = line.label().to_owned();
@@ -271,14 +271,14 @@ impl Manager {
     fn overdue(&mut self, label: &str) {
         if let Some(peer) = self.unready.remove(label) {
             self.cut(label);
-            self.complain(peer, "it has not become a session in time");
+            self.complain(peer, "the session handshake timed out");
         }
     }
 
     fn complain(&mut self, peer: IpAddr, why: &str) {
         let Some(due) = self.complaints.note(Instant::now(), peer) else { return };
         let from = due.about.map_or_else(|| "many".to_owned(), |peer| peer.to_string());
-        tracing::warn!(times = due.times, "ended a connection for messages from {from}: {why}");
+        tracing::warn!(times = due.times, "closed an actor connection from {from}: {why}");
     }
 
     fn opened(&mut self, session: NodeServerSessionInformation) {
@@ -294,7 +294,7 @@ impl Manager {
         let Some(held) = self.held.get_mut(&session.label) else { return };
         let Some(expected) = held.expected.take_if(|expected| *expected != name) else { return };
         // The session is as good as one that the other node dialled.
-        tracing::info!("{name} answers where {expected} was expected");
+        tracing::info!("connected to {name}, expected {expected}");
         if let Some(address) = self.kept.get(&expected).map(|kept| kept.address.clone()) {
             self.dial(expected, address, OTHER_NODE_PAUSE);
         }
@@ -320,7 +320,7 @@ impl Manager {
                 self.settle(&name);
             }
             // It never said who it is.
-            (None, Some(peer)) => self.complain(peer, "it speaks no protocol of sessions"),
+            (None, Some(peer)) => self.complain(peer, "it does not use the session protocol"),
             (None, None) => {}
         }
     }

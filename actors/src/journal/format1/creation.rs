@@ -101,6 +101,7 @@ impl Creation {
             test: None,
             problem: facts(&serde_json::from_str(&self.facts)?, &document["data"]["target"])?,
             code: None,
+            shards: None,
         };
         let (document, fingerprint) = (format!("{document:#}"), self.fingerprint);
         Ok(record::Creation { spec, manifest, document, fingerprint, stated: None })

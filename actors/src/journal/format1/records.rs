@@ -131,7 +131,14 @@ impl Entry {
             Record::UnitCommitted(unit, fence, slot, started, (state, bytes, metrics, millis)) => {
                 let (unit, output) =
                     (unit.into(), unit::Output { state, bytes, metrics, millis, program: None });
-                New::UnitCommitted(record::Commit { unit, fence, slot, started, output })
+                New::UnitCommitted(record::Commit {
+                    unit,
+                    fence,
+                    slot,
+                    started,
+                    output,
+                    numerics: None,
+                })
             }
             Record::EpochDecided(trial, epoch, decision) => {
                 New::EpochDecided { trial, epoch, decision: decision.into() }

@@ -1,0 +1,175 @@
+//! Registers shards that are under this node's data roots: files are linked, S3 objects are downloaded.
+
+use super::super::api_types::{ShardInfo, ShardsAnswer, ShardsRequest};
+use super::answers::Refusal;
+use super::context::ApiContext;
+use super::studies::read_json;
+use crate::blobs::BlobStore;
+use crate::directory::{Listing, Presence};
+use crate::scheduler::Found;
+use axum::extract::{Path, State};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Json, Response};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
+use wallaby_core::ids::{Digest, Stamp};
+use wallaby_data::shards::{self, Location, Shard};
+use wallaby_links::peers::LinkError;
+
+/// How long a request waits for its result before it is answered with `done: false`.
+const POLL: Duration = Duration::from_secs(5);
+
+const ANSWER: Duration = Duration::from_secs(15);
+
+type Outcome = watch::Receiver<Option<Result<ShardsAnswer, String>>>;
+
+/// What a node may read, and the requests that it works on.
+#[derive(Default)]
+pub(crate) struct DataRoots {
+    roots: Vec<String>,
+    jobs: Mutex<BTreeMap<Digest, Outcome>>,
+}
+
+impl DataRoots {
+    pub(crate) fn new(roots: Vec<String>) -> Self {
+        Self { roots, ..Self::default() }
+    }
+}
+
+pub(super) async fn register(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    if name != context.name() {
+        return pass_on(&context, &name, body).await;
+    }
+    let (request, data): (ShardsRequest, _) = (read_json(&body)?, context.data_roots());
+    if !shards::is_allowed(&request.pattern, &data.roots) {
+        return Ok(Json(ShardsAnswer { done: true, ..ShardsAnswer::default() }).into_response());
+    }
+    let jobs = || data.jobs.lock().unwrap_or_else(PoisonError::into_inner);
+    let start = || {
+        let (context, (tell, outcome), key) =
+            (context.clone(), watch::channel(None), Digest::of(&body));
+        tokio::spawn(async move {
+            let (blobs, roots) = (context.blobs(), context.data_roots().roots.clone());
+            let result = spawn_blocking(move || answer(&request, &roots, &blobs)).await;
+            tell.send_replace(Some(result.map_err(|error| error.to_string()).flatten()));
+            // The result of a client that has gone must not answer a later submission.
+            tokio::time::sleep(POLL).await;
+            let mut jobs = context.data_roots().jobs.lock().unwrap_or_else(PoisonError::into_inner);
+            jobs.retain(|other, job| *other != key || !job.same_channel(&tell.subscribe()));
+        });
+        outcome
+    };
+    let mut outcome = jobs().entry(Digest::of(&body)).or_insert_with(start).clone();
+    let result = timeout(POLL, outcome.wait_for(Option::is_some)).await;
+    let Some(result) = result.ok().and_then(|done| done.ok()?.clone()) else {
+        return Ok(Json(ShardsAnswer { allowed: true, ..ShardsAnswer::default() }).into_response());
+    };
+    jobs().remove(&Digest::of(&body));
+    let failed = |why| Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, format!("{name}: {why}"));
+    Ok(Json(result.map_err(failed)?).into_response())
+}
+
+async fn pass_on(context: &ApiContext, name: &str, body: Bytes) -> Result<Response, Refusal> {
+    let away = |why: String| {
+        Refusal::new(StatusCode::CONFLICT, format!("{name} cannot list its shards: {why}"))
+    };
+    let node =
+        context.directory().named(name).ok_or_else(|| away("there is no such node".to_owned()))?;
+    let path = format!("/v1/nodes/{name}/shards");
+    match context.peers().request(&node.member.address, Method::POST, &path, body, ANSWER).await {
+        Ok(answer) => Ok(answer.body.into_response()),
+        Err(LinkError::Refused { status, words, .. }) => Err(Refusal::new(status, words)),
+        Err(error) => Err(away(error.to_string())),
+    }
+}
+
+fn answer(
+    request: &ShardsRequest,
+    roots: &[String],
+    blobs: &Arc<BlobStore>,
+) -> Result<ShardsAnswer, String> {
+    let listing = shards::list(&request.pattern, Some(roots))?;
+    let mut registered = BTreeMap::new();
+    for name in &request.register {
+        let shard = listing.shards.get(name).ok_or_else(|| format!("shard {name} is gone"))?;
+        registered.insert(name, hold(shard, blobs).map_err(|why| format!("shard {name}: {why}"))?);
+    }
+    let info = |shard: &Shard| {
+        let held = || shard.known_hash().map(Digest).filter(|digest| blobs.contains(digest));
+        let digest = registered.get(&shard.name).copied().or_else(held);
+        ShardInfo {
+            name: shard.name.clone(),
+            bytes: shard.bytes,
+            digest: digest.map(|it| it.to_string()),
+        }
+    };
+    let shards = listing.shards.values().map(info).collect();
+    Ok(ShardsAnswer {
+        allowed: true,
+        done: true,
+        shards,
+        matched: listing.matched.into_iter().collect(),
+    })
+}
+
+fn hold(shard: &Shard, blobs: &Arc<BlobStore>) -> Result<Digest, Box<dyn std::error::Error>> {
+    if let Location::File(_) = shard.location {
+        let (path, digest) = shard.open(None)?;
+        blobs.link(&path, Digest(digest))?;
+        return Ok(Digest(digest));
+    }
+    if let Some(digest) = shard.known_hash().map(Digest).filter(|it| blobs.renew(it).is_some()) {
+        return Ok(digest);
+    }
+    let downloads = blobs.scratch()?;
+    let (path, digest) = shard.open(Some(downloads.path()))?;
+    blobs.put_file(&path, Digest(digest))?;
+    Ok(Digest(digest))
+}
+
+/// `POST /v1/held`: the stamp of each of these blobs, if this node has it.
+pub(super) async fn held(
+    State(context): State<ApiContext>,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    let (digests, blobs): (Vec<String>, _) = (read_json(&body)?, context.blobs());
+    let stamps = spawn_blocking(move || {
+        let stamp = |digest: &String| Some(blobs.renew(&Digest::from_hex(digest)?)?.0);
+        digests.iter().map(stamp).collect::<Vec<_>>()
+    });
+    Ok(Json(stamps.await.unwrap_or_default()).into_response())
+}
+
+/// Every live node that has one of these blobs.
+pub(super) async fn find_all(context: &ApiContext, digests: BTreeSet<Digest>) -> Vec<Found> {
+    let names: Vec<String> = digests.iter().map(Digest::to_string).collect();
+    let body = Bytes::from(serde_json::to_vec(&names).expect("texts are JSON"));
+    let mut asking = JoinSet::new();
+    for node in context.directory().all().into_iter().filter(|it| it.presence != Presence::Left) {
+        let (peers, body) = (context.peers().clone(), body.clone());
+        asking.spawn(async move {
+            let answer =
+                peers.request(&node.member.address, Method::POST, "/v1/held", body, POLL).await;
+            Some((
+                Listing::id(&node)?,
+                serde_json::from_slice::<Vec<Option<u64>>>(&answer.ok()?.body).ok()?,
+            ))
+        });
+    }
+    let found = asking.join_all().await.into_iter().flatten().flat_map(|(node, stamps)| {
+        digests
+            .iter()
+            .zip(stamps)
+            .filter_map(move |(digest, stamp)| Some((node, *digest, Stamp(stamp?))))
+    });
+    found.collect()
+}

@@ -1,0 +1,175 @@
+//! Heartbeats beside Raft's own.
+//!
+//! Raft's heartbeats queue behind appends and fsyncs, so their absence does not show that a leader
+//! is gone. These are separate calls that touch no disk. They also measure the round trip, from
+//! which [`Pace`] derives the timeouts. They only delay elections: safety does not depend on them.
+
+use super::raft::{Raft, Vote};
+use super::tables::encode;
+use super::transport::{Call, Transport, TransportError};
+use openraft::ServerState;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+use wallaby_core::cluster::pace::Pace;
+use wallaby_core::ids::{Moment, NodeId};
+
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// A peer that owes this many answers gets only every [`OVERDUE_EVERY`]th heartbeat.
+const OVERDUE: u32 = 4;
+const OVERDUE_EVERY: u32 = 4;
+
+/// The least time for an answer: enough to open a connection over a link of unknown delay.
+const ANSWER_MIN: Duration = Duration::from_secs(3);
+
+/// A leader whose disk has blocked it for this long falls silent, and is replaced.
+const STALL_MAX: Duration = Duration::from_secs(3);
+
+/// A heartbeat.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Beat {
+    vote: Vote,
+    /// The leader's estimate for the link to the receiver.
+    round_trip_millis: u64,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    unanswered: u32,
+    /// When it last confirmed this member as the leader, and in which term.
+    confirmed: Option<(u64, Instant)>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    pace: Pace,
+    peers: BTreeMap<NodeId, Peer>,
+    /// The last heartbeat of the leader that this member follows.
+    heard: Option<(Vote, Instant)>,
+    /// When Raft last responded on this member.
+    responsive: Option<Instant>,
+}
+
+/// What a member knows of its peers' liveness and delay. Clones share it.
+#[derive(Clone)]
+pub(super) struct Pulse {
+    state: Arc<Mutex<State>>,
+    transport: Arc<dyn Transport>,
+    began: Instant,
+}
+
+impl Pulse {
+    pub(super) fn new(transport: Arc<dyn Transport>) -> Self {
+        Self { state: Arc::default(), transport, began: Instant::now() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn now(&self) -> Moment {
+        Moment(self.began.elapsed().as_millis() as u64)
+    }
+
+    /// A duration that follows from the measured delays.
+    pub(super) fn paced(&self, millis: impl FnOnce(&Pace, Moment) -> u64) -> Duration {
+        Duration::from_millis(millis(&self.state().pace, self.now()))
+    }
+
+    pub(super) fn lease(&self, peer: NodeId) -> Duration {
+        self.paced(|pace, now| pace.lease(peer, now))
+    }
+
+    /// Raft has responded on this member, after `waited`.
+    pub(super) fn responded(&self, waited: Duration) {
+        let mut state = self.state();
+        state.pace.observe_stall(waited.as_millis() as u64, self.now());
+        state.responsive = Some(Instant::now());
+    }
+
+    /// Sends a small call and measures its round trip, even if the caller stops waiting.
+    pub(super) fn ask(
+        &self,
+        peer: NodeId,
+        call: Call,
+        body: Vec<u8>,
+    ) -> impl Future<Output = Result<Vec<u8>, TransportError>> + use<> {
+        let (pulse, sent) = (self.clone(), Instant::now());
+        let answer = self.transport.send(peer, call, body, self.lease(peer).max(ANSWER_MIN));
+        let measured = tokio::spawn(async move {
+            let answer = answer.await?;
+            let millis = sent.elapsed().as_millis() as u64;
+            pulse.state().pace.observe_round_trip(peer, millis, pulse.now());
+            Ok(answer)
+        });
+        async { measured.await.unwrap_or(Err(TransportError::TimedOut)) }
+    }
+
+    /// Sends heartbeats whenever this member leads, until it stops.
+    pub(super) async fn keep(self, raft: Raft) {
+        for round in (0..OVERDUE_EVERY).cycle() {
+            tokio::time::sleep(INTERVAL).await;
+            let seen = raft.server_metrics().borrow().clone();
+            let responsive = self.state().responsive.is_some_and(|at| at.elapsed() < STALL_MAX);
+            if seen.state != ServerState::Leader || !responsive {
+                continue;
+            }
+            let peers = seen.membership_config.nodes().map(|(id, _)| NodeId(*id));
+            let mut all_confirm = true;
+            for peer in peers.filter(|peer| peer.0 != seen.id) {
+                all_confirm &= self.confirms(peer, seen.vote, 2 * INTERVAL);
+                if round == 0 || self.state().peers.entry(peer).or_default().unanswered < OVERDUE {
+                    tokio::spawn(self.clone().beat(peer, seen.vote));
+                }
+            }
+            // Such a peer has restarted, is in another term, or is of a release without these calls.
+            if !all_confirm && raft.trigger().heartbeat().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn beat(self, peer: NodeId, vote: Vote) {
+        let round_trip_millis = self.state().pace.round_trip(peer, self.now());
+        self.state().peers.entry(peer).or_default().unanswered += 1;
+        let answer = self.ask(peer, Call::Beat, encode(&Beat { vote, round_trip_millis })).await;
+        let mut state = self.state();
+        let known = state.peers.entry(peer).or_default();
+        known.unanswered -= 1;
+        if answer.is_ok_and(|answer| postcard::from_bytes(&answer) == Ok(true)) {
+            known.confirmed = Some((vote.leader_id.term, Instant::now()));
+        }
+    }
+
+    /// Whether `peer` has confirmed this member's lead within the given time.
+    pub(super) fn confirms(&self, peer: NodeId, vote: Vote, within: Duration) -> bool {
+        let confirmed = self.state().peers.get(&peer).and_then(|known| known.confirmed);
+        confirmed.is_some_and(|(term, at)| term == vote.leader_id.term && at.elapsed() <= within)
+    }
+
+    /// Whether `peer` has answered a heartbeat within its lease.
+    pub(super) fn is_alive(&self, peer: NodeId) -> bool {
+        let confirmed = self.state().peers.get(&peer).and_then(|known| known.confirmed);
+        confirmed.is_some_and(|(_, at)| at.elapsed() <= self.lease(peer))
+    }
+
+    /// Takes in a heartbeat; whether it is from the leader that this member follows.
+    pub(super) fn receive(&self, raft: &Raft, beat: &Beat) -> bool {
+        let follows = raft.server_metrics().borrow().vote.leader_id == beat.vote.leader_id;
+        if follows {
+            let (mut state, leader) = (self.state(), NodeId(beat.vote.leader_id.node_id));
+            state.pace.observe_round_trip(leader, beat.round_trip_millis, self.now());
+            state.heard = Some((beat.vote, Instant::now()));
+        }
+        follows
+    }
+
+    /// The time since the last heartbeat of the leader that has this vote.
+    pub(super) fn silence_of(&self, vote: Vote) -> Option<Duration> {
+        let heard = self.state().heard.filter(|(leader, _)| leader.leader_id == vote.leader_id);
+        heard.map(|(_, at)| at.elapsed())
+    }
+}

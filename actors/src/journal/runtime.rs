@@ -1,0 +1,64 @@
+//! Tokio for openraft, without openraft's RPC timeouts.
+//!
+//! openraft 0.9 limits an append to the heartbeat interval and a vote to the election timeout,
+//! whatever the link and the payload. `network.rs` sets these limits itself.
+
+use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
+use std::future::Future;
+use std::time::Duration;
+use tokio::time::{Instant, Sleep, Timeout};
+
+/// The least that any of openraft's timeouts lasts: above every limit in `network.rs`.
+const TIMEOUT_MIN: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Runtime;
+
+impl AsyncRuntime for Runtime {
+    type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
+    type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
+    type Sleep = Sleep;
+    type Instant = Instant;
+    type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
+    type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
+    type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
+    type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
+    type OneshotReceiver<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;
+
+    fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
+    where
+        T: Future + OptionalSend + 'static,
+        T::Output: OptionalSend + 'static,
+    {
+        TokioRuntime::spawn(future)
+    }
+
+    fn sleep(duration: Duration) -> Sleep {
+        TokioRuntime::sleep(duration)
+    }
+
+    fn sleep_until(deadline: Instant) -> Sleep {
+        TokioRuntime::sleep_until(deadline)
+    }
+
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(limit: Duration, future: F) -> Timeout<F> {
+        TokioRuntime::timeout(limit.max(TIMEOUT_MIN), future)
+    }
+
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(end: Instant, future: F) -> Timeout<F> {
+        TokioRuntime::timeout_at(end, future)
+    }
+
+    fn is_panic(error: &Self::JoinError) -> bool {
+        TokioRuntime::is_panic(error)
+    }
+
+    fn thread_rng() -> Self::ThreadLocalRng {
+        TokioRuntime::thread_rng()
+    }
+
+    fn oneshot<T: OptionalSend>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>) {
+        TokioRuntime::oneshot()
+    }
+}
