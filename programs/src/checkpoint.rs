@@ -61,8 +61,10 @@ impl Checkpoint {
     pub fn header(state: &[u8]) -> Result<Self, Error> {
         let (_, metadata) = SafeTensors::read_metadata(state).map_err(unreadable)?;
         let header = metadata.metadata().as_ref().and_then(|all| all.get(KEY));
-        serde_json::from_str(header.ok_or_else(|| unreadable("it is not a program's"))?)
-            .map_err(unreadable)
+        serde_json::from_str(
+            header.ok_or_else(|| unreadable("it is not a checkpoint of user code"))?,
+        )
+        .map_err(unreadable)
     }
 
     /// Reads everything, and rejects paths that leave the folder.

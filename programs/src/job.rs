@@ -3,11 +3,13 @@
 use crate::project::Project;
 use crate::{Error, Machine};
 use serde_json::Value as Json;
-use std::path::PathBuf;
+use std::fs::File;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use wallaby_core::ids::Digest;
 use wallaby_core::models::FAMILY;
-use wallaby_core::program::{GRACE_SECONDS, ProgramSpec};
+use wallaby_core::program::{GRACE_SECONDS, History, ProgramSpec};
 use wallaby_core::resources::Request;
 use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
@@ -62,6 +64,39 @@ pub struct Hosting {
     pub epochs: Option<u32>,
     /// Receives how each line and report was interpreted.
     pub trace: Option<fn(&str)>,
+    /// Where a worker's checkpoints are staged; default: the temporary folder.
+    pub scratch: Option<PathBuf>,
+    /// What a worker is told about the data besides its shape; `None` for studies that predate it.
+    pub dataset: Option<Json>,
+    /// The unit's epoch, from 1; 0 outside training.
+    pub epoch: u32,
+    /// Set for the first unit of an epoch.
+    pub history: Option<History>,
+    /// The names and files of the unit's shards, instead of `rows`.
+    pub shards: Option<Vec<(String, PathBuf)>>,
+    /// If set, a worker's checkpoints go through it instead of through memory.
+    pub checkpoints: Option<Arc<dyn Checkpoints>>,
+}
+
+/// The store of one unit's checkpoints.
+pub trait Checkpoints: std::fmt::Debug + Send + Sync {
+    /// The checkpoint that the unit starts from.
+    fn input(&self) -> Option<Digest>;
+
+    /// Writes that checkpoint to a file.
+    ///
+    /// # Errors
+    /// It is corrupt, or there is no room.
+    fn restore(&self, path: &Path) -> Result<(), Error>;
+
+    /// Stores the unit's result.
+    ///
+    /// # Errors
+    /// There is no room.
+    fn keep(&self, file: File, bytes: u64) -> Result<Digest, Error>;
+
+    /// Adds a warning to the unit's result.
+    fn warn(&self, warning: String);
 }
 
 impl Hosting {
@@ -84,6 +119,12 @@ impl Hosting {
         slot: 0,
         epochs: None,
         trace: None,
+        scratch: None,
+        dataset: None,
+        epoch: 0,
+        history: None,
+        shards: None,
+        checkpoints: None,
     };
 
     /// The machine that owns the processes.
@@ -144,9 +185,18 @@ impl Job<'_> {
     }
 
     pub(crate) fn hyperparameters(&self) -> Json {
-        let own = self.config.iter().filter(|(name, _)| !is_about_program(self.config, name));
-        own.map(|(name, value)| (name.as_str(), json(value))).collect()
+        hyperparameters(self.config)
     }
+
+    /// The hyperparameters of the trial whose checkpoint this one has just taken over.
+    pub(crate) fn donor(&self) -> Option<Json> {
+        self.hosting.history.as_ref()?.donor.as_ref().map(hyperparameters)
+    }
+}
+
+fn hyperparameters(config: &Config) -> Json {
+    let own = config.iter().filter(|(name, _)| !is_about_program(config, name));
+    own.map(|(name, value)| (name.as_str(), json(value))).collect()
 }
 
 fn json(value: &Value) -> Json {

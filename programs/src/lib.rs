@@ -23,7 +23,7 @@ pub mod template;
 pub mod trial;
 pub mod worker;
 
-pub use job::{FOLDER, Hosting, Job, RESUMES, is_about_program};
+pub use job::{Checkpoints, FOLDER, Hosting, Job, RESUMES, is_about_program};
 pub use machine::Machine;
 pub use place::is_inside;
 
@@ -51,7 +51,7 @@ pub enum Error {
     #[error("the checkpoint cannot be read: {0}")]
     BadCheckpoint(String),
     /// The unit was cancelled, or this node is terminating.
-    #[error("the unit was told to stop")]
+    #[error("the unit was stopped")]
     Stopped,
 }
 

@@ -12,16 +12,20 @@ macro_rules! embedded {
 
 const FILES: &[(&str, &str)] = embedded![
     "__init__.py",
+    "checkpoint.py",
     "identity.py",
+    "inherit.py",
     "lightning.py",
     "loop.py",
     "models.py",
+    "partitions.py",
     "process.py",
     "programs.py",
     "progress.py",
     "source.py",
     "study.py",
     "transformers.py",
+    "units.py",
     "worker.py"
 ];
 

@@ -1,7 +1,7 @@
 //! The folder of a process that runs code of the user's: what lies where, and whose it is.
 //!
 //! ```text
-//! module/   the package `wallaby`
+//! module/   the package `wallaby`, unless the process is a fork
 //! given/    the state and the rows that the process is to read
 //! files/    what a program keeps from epoch to epoch
 //! made/     the states and scores that a worker writes
@@ -9,17 +9,18 @@
 //! socket    where it is spoken to
 //! ```
 //!
+//! A worker's `given` and `made` are in [`Hosting::scratch`]: the temporary folder may be in memory.
+//!
 //! Another user may write only in `files`, `made` and `home`. What lies there is read as somebody's who may
 //! mean harm: no link is followed, and nothing but files is read.
 
-use super::package;
 use crate::{Error, Hosting, interrupted};
 use rustix::fs::{CWD, Dir, FileType, Mode, OFlags, fstat, openat};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{PermissionsExt, lchown};
+use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::os::unix::net::UnixListener;
 use std::path::{Component, Path, PathBuf};
 use tempfile::TempDir;
@@ -27,7 +28,7 @@ use tempfile::TempDir;
 /// The folders in which the process may write.
 const OWN: [&str; 3] = ["files", "made", "home"];
 
-/// More is no state: it travels after each epoch.
+/// The files of a command or function pass through memory.
 const KEPT_BYTES_MAX: u64 = 2 << 30;
 
 /// The longest path of a socket is 107 bytes, and ours adds some 40.
@@ -37,6 +38,7 @@ const TEMPORARY_MAX: usize = 60;
 #[derive(Debug)]
 pub(crate) struct Place {
     folder: TempDir,
+    scratch: Option<TempDir>,
     user: Option<u32>,
 }
 
@@ -46,12 +48,25 @@ impl Place {
     /// # Errors
     /// There is no room.
     pub(crate) fn new(hosting: &Hosting) -> Result<Self, Error> {
+        Self::with_scratch(hosting, None)
+    }
+
+    /// A new one for a worker.
+    ///
+    /// # Errors
+    /// There is no room.
+    pub(crate) fn for_worker(hosting: &Hosting) -> Result<Self, Error> {
+        // A blob store removes folders with this prefix when it opens.
+        let create = |parent| TempDir::with_prefix_in(".unfinished-", parent).ok();
+        Self::with_scratch(hosting, hosting.scratch.as_deref().and_then(create))
+    }
+
+    fn with_scratch(hosting: &Hosting, scratch: Option<TempDir>) -> Result<Self, Error> {
         let usual = std::env::temp_dir();
         let is_short = usual.as_os_str().len() <= TEMPORARY_MAX;
         let parent = if is_short { &*usual } else { Path::new("/tmp") };
         let folder = TempDir::with_prefix_in("wallaby-", parent).map_err(interrupted)?;
-        let place = Self { folder, user: hosting.user };
-        package::write(place.path()).map_err(interrupted)?;
+        let place = Self { folder, scratch, user: hosting.user };
         for name in OWN.iter().chain(&["given"]) {
             fs::create_dir(place.join(name)).map_err(interrupted)?;
         }
@@ -64,7 +79,13 @@ impl Place {
     }
 
     fn join(&self, name: &str) -> PathBuf {
-        self.path().join(name)
+        let scratch = self.scratch.as_ref().filter(|_| ["given", "made"].contains(&name));
+        scratch.unwrap_or(&self.folder).path().join(name)
+    }
+
+    /// The folder itself, then any other that goes with it.
+    pub(crate) fn folders(&self) -> impl Iterator<Item = &Path> {
+        [&self.folder].into_iter().chain(&self.scratch).map(TempDir::path)
     }
 
     /// Where the program keeps files.
@@ -104,7 +125,7 @@ impl Place {
     pub(crate) fn hand_over(&self) -> Result<(), Error> {
         let Some(user) = self.user else { return Ok(()) };
         let hand_over = || -> io::Result<()> {
-            share(self.path(), None, user)?;
+            self.folders().try_for_each(|folder| share(folder, None, user))?;
             lchown(self.join("socket"), Some(user), Some(user)).or_else(absent)?;
             OWN.iter().try_for_each(|name| share(&self.join(name), Some(user), user))
         };
@@ -128,22 +149,56 @@ impl Place {
         given.map_err(interrupted).map(|()| path)
     }
 
-    /// The file that the process is to write next; what was there is gone.
-    pub(crate) fn wanted(&self) -> PathBuf {
-        let path = self.join("made").join("next");
-        // Most often there is none.
-        let _ = fs::remove_file(&path);
-        path
-    }
-
-    /// What the process has written there, if it has.
+    /// Gives the process the shards of a unit under their own names, without copying them if possible.
     ///
     /// # Errors
-    /// It is no file, or too large.
-    pub(crate) fn made(&self) -> Result<Option<Vec<u8>>, Error> {
-        match open(CWD, &self.join("made").join("next")).and_then(|file| read(file, &mut 0)) {
-            Ok(Some(bytes)) => Ok(Some(bytes)),
-            Ok(None) => Err(refused("what it has made is no file")),
+    /// There is no room.
+    pub(crate) fn give_shards(&self, shards: &[(String, PathBuf)]) -> Result<Vec<PathBuf>, Error> {
+        let give = |(at, (name, file)): (usize, &(String, PathBuf))| {
+            if !is_inside(name) {
+                return Err(Error::Failed(format!("shard {name:?} has no relative path")));
+            }
+            // Validation shards of different folders may have one name.
+            let folder = self.give(&format!("shard-{at}"), |folder| {
+                fs::create_dir_all(folder.join(name).parent().unwrap_or(folder))
+            })?;
+            let path = folder.join(name);
+            self.link(file, &path).map_err(interrupted).map(|()| path)
+        };
+        shards.iter().enumerate().map(give).collect()
+    }
+
+    fn link(&self, blob: &Path, path: &Path) -> io::Result<()> {
+        if self.user.is_none() || blob.is_symlink() {
+            return symlink(blob.canonicalize()?, path);
+        }
+        // Another user cannot enter the blob store. The folders around the file keep it private.
+        fs::hard_link(blob, path).or_else(|_| fs::copy(blob, path).map(drop))?;
+        fs::set_permissions(path, Permissions::from_mode(0o644))
+    }
+
+    /// The file that the process is to write next.
+    pub(crate) fn wanted(&self) -> PathBuf {
+        self.join("made").join("next")
+    }
+
+    /// Removes the files of the last unit.
+    pub(crate) fn clear(&self) {
+        let given = fs::read_dir(self.join("given")).into_iter().flatten().flatten();
+        for path in given.map(|entry| entry.path()).chain([self.wanted()]) {
+            let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
+        }
+    }
+
+    /// What the process has written there, if it has, and its length.
+    ///
+    /// # Errors
+    /// It is no file.
+    pub(crate) fn made(&self) -> Result<Option<(File, u64)>, Error> {
+        let opened = open(CWD, &self.wanted()).map(File::from);
+        match opened.and_then(|file| Ok((file.metadata()?, file))) {
+            Ok((metadata, file)) if metadata.is_file() => Ok(Some((file, metadata.len()))),
+            Ok(_) => Err(refused("the checkpoint it saved is not a regular file")),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(refused(error)),
         }
@@ -257,13 +312,15 @@ mod tests {
         symlink(place.path(), place.files().join("folder")).unwrap();
         let kept = place.kept().unwrap();
         assert_eq!(kept, [("a/b".to_owned(), b"kept".to_vec())].into());
-        assert_eq!(place.made().unwrap(), None);
+        assert!(place.made().unwrap().is_none());
         symlink(&secret, place.wanted()).unwrap();
         assert!(place.made().is_err());
+        place.clear();
         let fifo = std::process::Command::new("mkfifo").arg(place.wanted()).status();
         assert!(fifo.unwrap().success());
         assert!(place.made().is_err(), "nobody waits for a writer");
+        place.clear();
         fs::write(place.wanted(), "state").unwrap();
-        assert_eq!(place.made().unwrap().as_deref(), Some(&b"state"[..]));
+        assert_eq!(io::read_to_string(place.made().unwrap().unwrap().0).unwrap(), "state");
     }
 }

@@ -238,8 +238,9 @@ impl Wanted {
                 line: quoted(line.text),
             }),
             Err(token) => Err(format!(
-                "{token:?} cannot be read whole as the value of {name:?} in:\n  {}\nprint a plain number, or \
-                 set objective.pattern so that its group covers exactly the number",
+                "{token:?} cannot be fully parsed as the value of {name:?} in:\n  {}\nprint a \
+                 plain number, or set objective.pattern so that its group covers exactly the \
+                 number",
                 quoted(line.text)
             )),
         };

@@ -8,7 +8,7 @@ use crate::environment::{self, Variables};
 use crate::fork_server::ForkServer;
 use crate::place::Place;
 use crate::saves::Saves;
-use crate::{Error, Job, interrupted};
+use crate::{Error, Job, interrupted, package};
 use output::Output;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::Signal;
@@ -31,7 +31,7 @@ const DRAIN: Duration = Duration::from_millis(200);
 /// How long killed processes may take to release their memory and GPUs.
 const KILL_WAIT: Duration = Duration::from_secs(30);
 
-/// Runs when its stdin closes, that is, when Wallaby dies. `$0` is the group and `$1` its folder.
+/// Runs when its stdin closes, that is, when Wallaby dies. `$0` is the group, the rest its folders.
 const WATCHDOG: &str = r#"trap "" HUP INT TERM
 read -r _
 below() { for child in $(cat /proc/"$1"/task/*/children); do echo "$child"; below "$child"; done; }
@@ -39,7 +39,7 @@ kill -s KILL -- "-$0" $(below "$0")
 grep -lsa "WALLABY_PROCESS=$1" /proc/[0-9]*/environ | while IFS=/ read -r _ _ process _; do
   kill -s KILL "$process"
 done
-rm -rf -- "$1""#;
+rm -rf -- "$@""#;
 
 #[derive(Debug)]
 enum Origin {
@@ -78,6 +78,7 @@ impl Process {
         command.args(&arguments[1..]).current_dir(&folder).process_group(0);
         command.env_clear().envs(environment::base(hosting, &place, threads)).envs(variables);
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
+        package::write(place.path()).map_err(interrupted)?;
         place.hand_over()?;
         if let Some(user) = hosting.user {
             command.uid(user).gid(user);
@@ -108,7 +109,7 @@ impl Process {
         // The OOM killer should pick a trial, not the node.
         let _ = std::fs::write(format!("/proc/{id}/oom_score_adj"), "1000");
         let mut watchdog = Command::new("sh");
-        watchdog.args(["-c", WATCHDOG, &id.to_string()]).arg(place.path()).process_group(0);
+        watchdog.args(["-c", WATCHDOG, &id.to_string()]).args(place.folders()).process_group(0);
         let watchdog =
             watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
         output.log_to(job.hosting.log.as_deref());

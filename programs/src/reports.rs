@@ -197,8 +197,8 @@ impl Reports {
     pub(crate) fn take_warnings(&mut self) -> Vec<String> {
         if let Some(name) = &self.channel.dropped {
             self.warn(format!(
-                "{name:?} was reported apart from the objective and could not be assigned to an epoch; \
-                 pass both to one `wallaby.report`"
+                "{name:?} was reported separately from the objective and could not be assigned \
+                 to an epoch; pass both to one `wallaby.report`"
             ));
         }
         let printed = self.printed.iter().flat_map(|reader| &reader.warnings);

@@ -116,6 +116,7 @@ impl TrialProcess {
         let mut variables = environment::of_trial(job, &place, &lease);
         variables.insert("WALLABY_REPORT".into(), path.into());
         variables.insert("WALLABY_EPOCH".into(), resumed.reports.to_string().into());
+        variables.extend(job.donor().map(|it| ("WALLABY_DONOR".into(), it.to_string().into())));
         let reports = Reports::new(job, kind == "command", epochs)?;
         let mut process = if kind == "command" {
             let filled = template::fill(job.text(kind), &template::with_builtins(job));

@@ -16,7 +16,9 @@ use std::fs;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
+use wallaby_core::ids::Digest;
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::Metrics;
 
@@ -35,22 +37,40 @@ pub struct Order<'a> {
     pub data: Json,
     /// For shuffling and dropout.
     pub unit_seed: Seed,
-    /// `None` for a new model.
+    /// `None` for a new model, or if [`crate::Hosting::checkpoints`] has it.
     pub state: Option<&'a [u8]>,
     /// The partition, unless [`crate::Hosting::rows`] names its file.
     pub rows: &'a [u8],
     /// Whether to test first that saving and loading lose nothing.
     pub check: bool,
+    /// Whether that test has shown that a model which stays loaded gives the same checkpoints.
+    pub stays: bool,
     /// Receives rows done and rows in total.
     pub progress: &'a dyn Fn(usize, usize),
 }
 
-/// Runs a unit on an idle worker or a new one; gives its metrics, and the state or scores it wrote.
-pub fn run(job: &Job<'_>, order: &Order<'_>) -> Result<(Metrics, Option<Vec<u8>>), Error> {
+/// The result of a unit.
+#[derive(Debug)]
+pub struct Done {
+    /// What the worker has reported.
+    pub metrics: Metrics,
+    /// The scores or the checkpoint; empty if [`crate::Hosting::checkpoints`] has taken it.
+    pub written: Option<Vec<u8>>,
+    /// Whether the models of this code may stay loaded.
+    pub stays: bool,
+}
+
+/// Runs a unit on an idle worker or a new one.
+pub fn run(job: &Job<'_>, order: &Order<'_>) -> Result<Done, Error> {
     let (hosting, machine) = (job.hosting, job.hosting.machine());
     hosting.check_code()?;
     let key = (hosting.study(), job.text(order.kind).to_owned(), job.text(FOLDER).to_owned());
-    let idle = locked(&machine.workers).extract_if(.., |(_, other, _)| *other == key).next();
+    let idle = {
+        let mut workers = locked(&machine.workers);
+        let fitting = workers.iter().enumerate().filter(|(_, (_, other, _))| *other == key);
+        let best = fitting.filter_map(|(at, (.., worker))| Some((worker.distance(job)?, at))).min();
+        best.map(|(_, at)| workers.remove(at))
+    };
     let worker = idle.map_or_else(|| Worker::start(job, order.kind), |(.., worker)| Ok(worker));
     let done = worker.and_then(|mut worker| Ok((worker.work(job, order)?, worker)));
     hosting.check_code()?;
@@ -64,6 +84,10 @@ pub fn run(job: &Job<'_>, order: &Order<'_>) -> Result<(Metrics, Option<Vec<u8>>
 pub(crate) struct Worker {
     process: Process,
     stream: BufReader<UnixStream>,
+    /// The slot of its last unit.
+    slot: u32,
+    /// The trial and the checkpoint that it has in memory.
+    loaded: Option<(u32, Digest)>,
     /// Dropped after the process.
     _lease: Lease,
 }
@@ -71,14 +95,27 @@ pub(crate) struct Worker {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Response {
-    Ready { protocol: u32 },
-    Progress { done: usize, of: usize },
-    Done { metrics: BTreeMap<String, Json> },
+    Ready {
+        protocol: u32,
+    },
+    Progress {
+        done: usize,
+        of: usize,
+    },
+    Done {
+        metrics: BTreeMap<String, Json>,
+        #[serde(default)]
+        loaded: bool,
+        #[serde(default)]
+        stays: bool,
+        #[serde(default)]
+        warnings: Vec<String>,
+    },
 }
 
 impl Worker {
     fn start(job: &Job<'_>, kind: &str) -> Result<Self, Error> {
-        let (lease, place) = (job.hosting.machine().lease(job)?, Place::new(job.hosting)?);
+        let (lease, place) = (job.hosting.machine().lease(job)?, Place::for_worker(job.hosting)?);
         let (listener, path) = place.socket()?;
         let mut variables = environment::of_trial(job, &place, &lease);
         variables.insert("WALLABY_SOCKET".into(), path.into());
@@ -91,11 +128,12 @@ impl Worker {
             }
         };
         let stream = BufReader::new(process.accept(&listener, job)?);
-        let mut worker = Self { process, stream, _lease: lease };
+        let mut worker =
+            Self { process, stream, slot: job.hosting.slot, loaded: None, _lease: lease };
         match worker.receive(job)? {
             Response::Ready { protocol: PROTOCOL } => Ok(worker),
             Response::Ready { protocol } => {
-                Err(Error::Failed(format!("it speaks protocol {protocol}, expected {PROTOCOL}")))
+                Err(Error::Failed(format!("it uses protocol {protocol}, expected {PROTOCOL}")))
             }
             _ => Err(Error::Failed(format!(
                 "expected {{\"protocol\": {PROTOCOL}}} as its first line"
@@ -103,42 +141,82 @@ impl Worker {
         }
     }
 
-    fn work(
-        &mut self,
-        job: &Job<'_>,
-        order: &Order<'_>,
-    ) -> Result<(Metrics, Option<Vec<u8>>), Error> {
+    fn has_loaded(&self, job: &Job<'_>) -> bool {
+        let input = job.hosting.checkpoints.as_ref().and_then(|it| it.input());
+        input.is_some_and(|input| self.loaded == Some((job.hosting.trial, input)))
+    }
+
+    /// Lower is better for this unit; `None` if another slot's trial is likely to return to it.
+    fn distance(&self, job: &Job<'_>) -> Option<u8> {
+        let choices = [self.has_loaded(job), self.slot == job.hosting.slot, self.loaded.is_none()];
+        choices.iter().position(|fits| *fits).map(|at| at as u8)
+    }
+
+    fn work(&mut self, job: &Job<'_>, order: &Order<'_>) -> Result<Done, Error> {
         self.process.output.log_to(job.hosting.log.as_deref());
         let (request, stream) = (self.request(job, order)?, self.stream.get_mut());
         let sent =
             stream.set_nonblocking(false).and_then(|()| stream.write_all(request.as_bytes()));
         sent.map_err(|_| self.disconnected())?;
-        let Numbers(metrics) = loop {
+        let (metrics, loaded, stays, warnings) = loop {
             match self.receive(job)? {
                 Response::Progress { done, of } => (order.progress)(done, of),
-                Response::Done { metrics } => break metrics.try_into().map_err(Error::Failed)?,
+                Response::Done { metrics, loaded, stays, warnings } => {
+                    break (metrics, loaded, stays, warnings);
+                }
                 Response::Ready { .. } => return Err(interrupted("it restarted within a unit")),
             }
             job.beat(false)?;
         };
         // Its last output belongs in this trial's log.
         self.process.poll(None, Duration::ZERO);
-        match metrics.iter().find(|(_, value)| !value.is_finite()) {
-            Some((name, value)) => Err(Error::Diverged(format!("{name} is {value}"))),
-            None => Ok((metrics, self.process.place.made()?)),
+        let Numbers(metrics) = metrics.try_into().map_err(Error::Failed)?;
+        if let Some((name, value)) = metrics.iter().find(|(_, value)| !value.is_finite()) {
+            return Err(Error::Diverged(format!("{name} is {value}")));
         }
+        let (hosting, made) = (job.hosting, self.process.place.made()?);
+        self.process.place.clear();
+        (self.slot, self.loaded) = (hosting.slot, None);
+        for warning in warnings {
+            self.process.output.log(format!("wallaby: {warning}\n").as_bytes());
+            hosting.checkpoints.as_ref().inspect(|store| store.warn(warning));
+        }
+        let written = match (made, hosting.checkpoints.as_ref().filter(|_| order.action == "train"))
+        {
+            (Some((file, bytes)), Some(store)) => {
+                let digest = while_beating(job, || store.keep(file, bytes))?;
+                self.loaded = loaded.then_some((hosting.trial, digest));
+                Some(Vec::new())
+            }
+            (Some((file, bytes)), None) => {
+                let mut content = Vec::new();
+                file.take(bytes).read_to_end(&mut content).map_err(interrupted)?;
+                Some(content)
+            }
+            (None, _) => None,
+        };
+        Ok(Done { metrics, written, stays })
     }
 
     fn request(&self, job: &Job<'_>, order: &Order<'_>) -> Result<String, Error> {
-        let (hosting, place) = (job.hosting, &self.process.place);
-        let state = order.state.map(|state| place.give("state", |path| fs::write(path, state)));
+        let (hosting, place, loaded) = (job.hosting, &self.process.place, self.has_loaded(job));
+        let state = match hosting.checkpoints.as_ref().filter(|it| it.input().is_some()) {
+            Some(_) if loaded => None,
+            Some(store) => {
+                let path = place.give("state", |path| fs::write(path, []))?;
+                Some(while_beating(job, || store.restore(&path)).map(|()| path))
+            }
+            None => order.state.map(|state| place.give("state", |path| fs::write(path, state))),
+        };
+        let shards = hosting.shards.as_ref().map(|shards| place.give_shards(shards)).transpose()?;
         let rows = match &hosting.rows {
+            _ if shards.is_some() => None,
             Some(rows) if hosting.user.is_none() => {
-                std::path::absolute(rows).map_err(interrupted)?
+                Some(std::path::absolute(rows).map_err(interrupted)?)
             }
             // Another user cannot read the blob store.
-            Some(rows) => place.give("rows", |path| fs::copy(rows, path).map(drop))?,
-            None => place.give("rows", |path| fs::write(path, order.rows))?,
+            Some(rows) => Some(place.give("rows", |path| fs::copy(rows, path).map(drop))?),
+            None => Some(place.give("rows", |path| fs::write(path, order.rows))?),
         };
         let request = json!({
             "do": order.action,
@@ -148,8 +226,15 @@ impl Worker {
             "slot": hosting.slot,
             "trial_seed": seed_number(job.seed),
             "unit_seed": seed_number(order.unit_seed),
+            "epoch": hosting.epoch,
+            "epochs": hosting.epochs,
+            "previous": hosting.history.as_ref().and_then(|it| it.metrics.as_ref()),
+            "donor": job.donor(),
             "rows": rows,
+            "shards": shards,
             "state": state.transpose()?,
+            "loaded": loaded,
+            "stays": order.stays,
             "next": place.wanted(),
             "check": order.check,
         });
@@ -191,4 +276,22 @@ impl Worker {
             .status
             .map_or_else(|| interrupted("it closed its connection"), |it| self.process.failure(it))
     }
+}
+
+/// Copying a large checkpoint is progress, not a stall.
+fn while_beating<T: Send>(
+    job: &Job<'_>,
+    copy: impl FnOnce() -> Result<T, Error> + Send,
+) -> Result<T, Error> {
+    let (done, result) = mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(move || done.send(copy()));
+        loop {
+            match result.recv_timeout(POLL) {
+                Ok(result) => return result,
+                Err(RecvTimeoutError::Timeout) => drop(job.beat(true)),
+                Err(error) => return Err(interrupted(error)),
+            }
+        }
+    })
 }

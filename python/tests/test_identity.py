@@ -69,6 +69,22 @@ class Identity(unittest.TestCase):
         first, again, changed = (self.output(script, train=train, net=f"K = {k}") for k in (100, 100, 1))
         self.assertEqual((again, first.split()[0], changed.split()[0]), (first, "100.0", "1.0"))
 
+    def test_changed_data_behind_a_glob_starts_a_new_study_and_the_old_data_finds_the_old_one(self):
+        script = (
+            "import wallaby\n"
+            "s = wallaby.run('linear', data='part-*.csv', target='y', trials=2, epochs=1, name='s')\n"
+            "print(s.path, s.best.value)"
+        )
+
+        def run(slope):
+            rows = "".join(f"{i},{slope * i + 0.5}\n" for i in range(100))
+            (self.folder / "part-0.csv").write_text("x,y\n" + rows)
+            return self.output(script).split()
+
+        first, changed, again = run(1), run(1000), run(1)
+        self.assertEqual((changed[0], again), (first[0] + "-2", first))
+        self.assertNotEqual(changed[1], first[1])
+
     def test_asking_for_cuda_before_the_study_does_not_break_trials(self):
         script = (
             "import os, torch, wallaby\ntorch.cuda.is_available()\n"

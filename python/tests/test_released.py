@@ -21,6 +21,14 @@ class Released(unittest.TestCase):
             with self.subTest(snapshot.name):
                 self.assertEqual(sorted(set(snapshot.read_text().splitlines()) - current), [])
 
+    def test_a_run_with_shards_and_a_chunked_checkpoint_opens(self):
+        with tempfile.TemporaryDirectory() as folder:
+            subprocess.run(["tar", "-xzf", TESTS / "fixtures/format-3-shards.tar.gz"], cwd=folder, check=True)
+            run, weights = pathlib.Path(folder, "run"), pathlib.Path(folder, "weights")
+            self.assertEqual(call("hashes", run), pathlib.Path(folder, "hashes").read_text())
+            call("weights", run, "0", "--stored", "--out", weights)
+            self.assertEqual(weights.read_bytes(), bytes([4]) + bytes(20_000_000))
+
     @unittest.skipUnless(sys.platform == "linux", "the fixture refers to /proc")
     def test_the_same_call_resumes_and_extends_a_study_of_format_2(self):
         with tempfile.TemporaryDirectory() as folder:

@@ -111,7 +111,7 @@ class Studies(unittest.TestCase):
 
         first = loop(6)
         one, two = first.ask(), first.ask()
-        with self.assertRaisesRegex(RuntimeError, "2 trials wait"):
+        with self.assertRaisesRegex(RuntimeError, "2 trials are awaiting"):
             first.ask()
         two.tell(5)
         one.fail("the machine was on fire")
@@ -180,7 +180,7 @@ class Sources(unittest.TestCase):
         )
         done = subprocess.run([sys.executable, script], capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertIn("lazy uses unused, a TextIOWrapper that other processes cannot have", done.stdout)
+        self.assertIn("lazy uses unused, a TextIOWrapper that other processes cannot load", done.stdout)
 
     def test_other_code_is_another_study_and_the_same_is_the_same(self):
         script = pathlib.Path(tempfile.mkdtemp(), "script.py")

@@ -6,6 +6,7 @@ uses `report`, `folder`, `context` and `TorchModel`.
 
 from .loop import Loop, Trial
 from .models import Rows, TorchModel
+from .partitions import Shards, Table
 from .process import StudyFailed
 from .programs import announce_if_importer_reports, context, folder, report
 from .study import Best, Study, run
@@ -14,8 +15,10 @@ __all__ = [
     "Best",
     "Loop",
     "Rows",
+    "Shards",
     "Study",
     "StudyFailed",
+    "Table",
     "TorchModel",
     "Trial",
     "context",

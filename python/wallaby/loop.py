@@ -13,6 +13,7 @@ import weakref
 from collections.abc import Iterator
 from typing import Any, Optional, Union
 
+from . import programs
 from .process import Program, StudyFailed, words_of
 from .study import Plan
 
@@ -90,7 +91,7 @@ class Loop:
         self._open = [trial for trial in self._open if trial.is_open]
         if len(self._open) >= self.slots:
             raise RuntimeError(
-                f"{len(self._open)} trials wait for their results: call tell() on one, or raise slots"
+                f"{len(self._open)} trials are awaiting results: call tell() on one, or raise slots"
             )
         while True:
             try:
@@ -208,4 +209,8 @@ def pass_on(config: dict[str, Any]) -> dict[str, float]:
     told = json.loads(answer)
     if "failed" in told:
         raise RuntimeError(told["failed"])
-    return {name: float(number) for name, number in told["metrics"].items()}
+    metrics = {name: float(number) for name, number in told["metrics"].items()}
+    if metrics and programs.send("returned", metrics):
+        # Shutting the interpreter down would take longer than the rest of the trial.
+        os._exit(0)
+    return metrics

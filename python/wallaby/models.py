@@ -1,46 +1,37 @@
 """Support for classes that train partition by partition: their input, a PyTorch base class and its checkpoints."""
 
+import collections
+import contextlib
 import functools
-import json
-import math
-import mmap
+import itertools
 import os
-import struct
-from collections.abc import Iterator
-from typing import Any, Optional
+import types
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Callable, Optional
 
-_TYPES = {"F32": "<f4", "I32": "<i4", "U8": "u1", "I64": "<i8", "F64": "<f8", "BOOL": "?"}
+from . import checkpoint
+from .partitions import Shards, Table, batch_indices
 
+# The checkpoint's entry for frozen parameters and optimizer groups; no attribute has such a name.
+_STRUCTURE = "wallaby structure"
 
-def _tensors(path):
-    """The arrays and metadata of a safetensors file, mapped copy-on-write."""
-    import numpy as np
-
-    with open(path, "rb") as file:
-        mapped = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY)
-    length = struct.unpack("<Q", mapped[:8])[0]
-    head = json.loads(mapped[8 : 8 + length])
-    metadata = head.pop("__metadata__", {})
-    arrays = {}
-    for name, tensor in head.items():
-        kind = np.dtype(_TYPES[tensor["dtype"]])
-        count = math.prod(tensor["shape"])
-        start = 8 + length + tensor["data_offsets"][0]
-        array = np.frombuffer(mapped, kind, count, start) if count else np.empty(0, kind)
-        arrays[name] = array.reshape(tensor["shape"])
-    return arrays, metadata
+_PRECISIONS = {"bf16": "bfloat16", "fp16": "float16", "bfloat16": "bfloat16", "float16": "float16"}
 
 
 class Rows:
     """The preprocessed examples of one partition: all of them in `x` and `y`, or as mini-batches from `batches`.
 
     Categorical columns are one-hot encoded in `x`. `kinds["categories"]` has their indices, for embeddings.
+    `epoch` is the current epoch, from 1, and `epochs` is the study's `budget.epochs`.
     """
 
-    def __init__(self, path, data, seed, tell):
+    epoch = 0
+    epochs = 0
+
+    def __init__(self, path: str, data: dict[str, Any], seed: int, tell: Callable[[int, int], None]):
         import numpy as np
 
-        arrays, _ = _tensors(path)
+        arrays, _ = checkpoint.tensors(path)
         self.y = arrays["target"]
         if data["task"] == "classification":
             self.y = self.y.astype(np.int64)
@@ -73,18 +64,9 @@ class Rows:
 
         The shuffle is seeded. A last batch of one example joins the previous one, for batch normalisation.
         """
-        import numpy as np
-
-        count = len(self)
-        order = np.random.default_rng(self._seed).permutation(count) if shuffle else np.arange(count)
-        ends = list(range(size, count, size)) + [count]
-        if len(ends) > 1 and count - ends[-2] == 1:
-            # A single example has no deviation, which layers that normalise want to know.
-            del ends[-2]
-        for start, end in zip([0, *ends], ends):
-            at = order[start:end]
+        for at, done in batch_indices(len(self), size, self._seed if shuffle else None):
             yield self._some(at), self.y[at]
-            self._tell(end, count)
+            self._tell(done, len(self))
 
     def _some(self, at):
         import numpy as np
@@ -104,12 +86,14 @@ class TorchModel:
     """Base class for PyTorch models: implement `build` to set `self.net` and `self.optimizer`.
 
     The checkpoint holds every attribute that has a `state_dict`, and those that are numbers, strings, tensors, or
-    lists, tuples or dicts of them.
+    lists, tuples or dicts of them. Set `mixed_precision` to "bf16" or "fp16" for autocast, with loss scaling for
+    "fp16". An `end_epoch(epoch, metrics)` method is called between epochs, and what it changes is kept.
     """
 
     config: dict[str, Any]
     net: Any
     optimizer: Any
+    mixed_precision: Optional[str] = None
 
     @functools.cached_property
     def device(self) -> Any:
@@ -125,49 +109,87 @@ class TorchModel:
         """Sets `self.net` and `self.optimizer`. `data` describes the dataset: `inputs`, `outputs` and more."""
         raise NotImplementedError("implement build(config, data) to set self.net and self.optimizer")
 
-    def loss(self, output: Any, y: Any) -> Any:
+    def loader(self, rows: Any, training: bool) -> Iterable[Any]:
+        """For shards and raw tables: the `(x, y)` or `(x, y, weights)` batches of a partition, as a `DataLoader`
+        or any other iterable. Unless `training` is true, it must keep the rows in order."""
+        if isinstance(rows, Shards):
+            raise NotImplementedError("implement loader(rows, training) to read batches from rows.paths")
+        return rows.batches(int(self.config.get("batch_size", 32)), shuffle=training)
+
+    def loss(self, output: Any, y: Any, weights: Any = None) -> Any:
         """The loss of a mini-batch: cross-entropy, or mean squared error for regression."""
         import torch.nn.functional as f
 
-        return f.mse_loss(output.squeeze(-1), y) if y.is_floating_point() else f.cross_entropy(output, y)
+        output = output.float() if output.element_size() < 4 else output
+        reduction = "mean" if weights is None else "none"
+        if y.is_floating_point():
+            output = output.reshape(y.shape) if output.numel() == y.numel() else output.squeeze(-1)
+            loss = f.mse_loss(output, y, reduction=reduction)
+        else:
+            loss = f.cross_entropy(output, y, reduction=reduction)
+        return loss if weights is None else (loss.reshape(len(weights), -1).mean(1) * weights).mean()
 
-    def step(self, x: Any, y: Any) -> Any:
+    def step(self, x: Any, y: Any, weights: Any = None) -> Any:
         """Takes one optimizer step on a mini-batch and returns its loss."""
         self.optimizer.zero_grad()
-        loss = self.loss(self.net(x), y)
-        loss.backward()
-        self.optimizer.step()
+        with self._autocast():
+            loss = self.loss(self.net(x), y) if weights is None else self.loss(self.net(x), y, weights)
+        scaler = vars(self).get("_loss_scaler")
+        if scaler:
+            scaler.scale(loss).backward()
+            scaler.step(self.optimizer)
+            scaler.update()
+        else:
+            loss.backward()
+            self.optimizer.step()
         return loss
 
-    def train(self, rows: Rows) -> Optional[dict[str, float]]:
+    def train(self, rows: Any) -> Optional[dict[str, float]]:
         """Trains for one pass over a partition and returns the mean training loss as `loss`."""
         self._set_training(True)
-        total = 0.0
-        for x, y in rows.batches(int(self.config.get("batch_size", 32))):
-            total += float(self.step(self._here(x), self._here(y)).detach()) * len(y)
-        return {"loss": total / len(rows)}
+        total, samples = 0.0, 0
+        for batch in self._batches(rows, True):
+            if not (count := _count(batch)):
+                continue
+            total, samples = total + float(self.step(*batch).detach()) * count, samples + count
+        if not samples:
+            raise ValueError("loader yielded no labelled sample")
+        return {"loss": total / samples, **({"samples": samples} if isinstance(rows, Shards) else {})}
 
-    def scores(self, rows: Rows) -> Any:
-        """Logits for each row, or the predicted (standardised) value for regression."""
+    def scores(self, rows: Any) -> Any:
+        """Logits for each row, or the predicted value for regression, in the units of `rows.y`."""
         import numpy as np
         import torch
 
         self._set_training(False)
-        with torch.inference_mode():
-            batches = rows.batches(1024, shuffle=False)
-            return np.concatenate([self.net(self._here(x)).float().cpu().numpy() for x, _ in batches])
+        with torch.inference_mode(), self._autocast():
+            return np.concatenate([self.net(x).float().cpu().numpy() for x, *_ in self._batches(rows, False)])
 
     def save(self, path: str) -> None:
         """Writes a checkpoint."""
-        parts = {name: part.state_dict() for name, part in self._parts().items()}
-        others = {name: value for name, value in vars(self).items() if name != "config" and _is_plain(value)}
-        _write_state(path, others | parts)
+        parts = self._parts()
+        state = {name: value for name, value in vars(self).items() if name != "config" and _is_plain(value)}
+        state |= {name: part.state_dict() for name, part in parts.items()}
+        if "_built" in vars(self) and (now := checkpoint.changed_structure(parts, vars(self)["_built"].structure)):
+            state[_STRUCTURE] = now
+        checkpoint.write(path, state)
 
     def load(self, path: str) -> None:
         """Restores a checkpoint, after `build`."""
-        state = _read_state(path)
+        state = checkpoint.read(path)
+        if _STRUCTURE in state:
+            checkpoint.restructure(self._parts(), state.pop(_STRUCTURE))
         for name, part in self._parts().items():
+            counters = [
+                key for key, it in getattr(part, "__dict__", {}).items() if type(it) is collections.Counter
+            ]
             part.load_state_dict(state.pop(name))
+            if hasattr(part, "add_param_group"):
+                # Otherwise a scheduler warns that it steps before its optimizer.
+                vars(part).update(_opt_called=True, _step_count=1)
+            for key in counters:
+                setattr(part, key, collections.Counter(getattr(part, key)))
+        state.pop("_loss_scaler", None)
         for name, value in state.items():
             device = getattr(vars(self).get(name), "device", None)
             vars(self)[name] = value.to(device) if device and hasattr(value, "to") else value
@@ -177,15 +199,50 @@ class TorchModel:
         self._set_training(False)
         return self
 
-    def _here(self, arrays):
-        """Converts arrays to tensors on the network's device."""
+    def _batches(self, rows: Any, training: bool) -> Iterator[tuple[Any, ...]]:
+        """Batches on the network's device."""
+        if isinstance(rows, (Shards, Table)):
+            batches = itertools.islice(self.loader(rows, training), getattr(rows, "_batches_max", None))
+        else:
+            batches = rows.batches(int(self.config.get("batch_size", 32)) if training else 1024, shuffle=training)
+        first = next(self.net.parameters(), None)
+        dtype = first.dtype if first is not None and first.is_floating_point() else None
+        for batch in batches:
+            if not isinstance(batch, (tuple, list)) or len(batch) not in (2, 3):
+                raise TypeError(f"loader yielded a {type(batch).__name__}, expected (x, y) or (x, y, weights)")
+            yield self._here(batch[0], dtype), *map(self._here, batch[1:])
+
+    def _here(self, value: Any, dtype: Any = None) -> Any:
+        """Converts arrays to tensors on the network's device. Floats become `dtype`, or at most 32 bits wide."""
+        import numpy as np
         import torch
 
-        if isinstance(arrays, dict):
-            return {name: self._here(array) for name, array in arrays.items()}
+        if isinstance(value, Mapping):
+            return {name: self._here(inner, dtype) for name, inner in value.items()}
+        if type(value) in (list, tuple):
+            return type(value)(self._here(inner, dtype) for inner in value)
+        if isinstance(value, np.ndarray) and value.dtype.kind in "biuf":
+            value = torch.from_numpy(value)
+        if not isinstance(value, torch.Tensor):
+            return value
+        if value.is_floating_point() and (dtype or value.dtype == torch.float64):
+            value = value.to(dtype or torch.float32)
         first = next(self.net.parameters(), None)
-        tensor = torch.from_numpy(arrays)
-        return tensor if first is None else tensor.to(first.device)
+        return value if first is None else value.to(first.device)
+
+    def _precision(self) -> Optional[str]:
+        wanted = self.mixed_precision
+        if isinstance(wanted, str) and wanted not in (*_PRECISIONS, "no", "fp32"):
+            raise ValueError(f'mixed_precision is {wanted!r}, expected "bf16", "fp16" or None')
+        return _PRECISIONS.get(wanted) if isinstance(wanted, str) else None
+
+    def _autocast(self) -> Any:
+        import torch
+
+        precision = self._precision()
+        if not precision:
+            return contextlib.nullcontext()
+        return torch.autocast(next(self.net.parameters()).device.type, dtype=getattr(torch, precision))
 
     def _parts(self):
         return {name: part for name, part in sorted(vars(self).items()) if hasattr(part, "load_state_dict")}
@@ -194,6 +251,64 @@ class TorchModel:
         for part in self._parts().values():
             if hasattr(part, "train"):
                 part.train(training)
+
+
+def finish_build(model: TorchModel, tracks_structure: bool) -> None:
+    """Completes what `build` has set up. Checkpoints of studies that predate `end_epoch` keep their layout."""
+    import torch
+
+    move_to_device(model)
+    if model._precision() == "float16":
+        device = next(model.net.parameters()).device.type
+        general = getattr(torch.amp, "GradScaler", None)
+        vars(model)["_loss_scaler"] = general(device) if general else torch.cuda.amp.GradScaler()
+    if tracks_structure:
+        vars(model)["_built"] = types.SimpleNamespace(structure=checkpoint.structure(model._parts()))
+
+
+def part_types(model: Any) -> dict[str, type]:
+    """The types of a `TorchModel`'s attributes that have a state dict."""
+    return {name: type(part) for name, part in model._parts().items()} if isinstance(model, TorchModel) else {}
+
+
+def drop_gradients(model: TorchModel) -> None:
+    """A model that stays loaded must equal one that is restored."""
+    for part in model._parts().values():
+        for group in getattr(part, "param_groups", [{"params": getattr(part, "parameters", tuple)()}]):
+            for parameter in group["params"]:
+                parameter.grad = None
+
+
+def evaluate(model: TorchModel, rows: Any) -> dict[str, float]:
+    """The mean loss, and the accuracy if the targets are class indices."""
+    import torch
+
+    model._set_training(False)
+    sums: dict[str, float] = collections.defaultdict(float)
+    samples = 0
+    with torch.inference_mode(), model._autocast():
+        for batch in model._batches(rows, False):
+            (x, y, *weights), count = batch, _count(batch)
+            if not count:
+                continue
+            output = model.net(x)
+            samples += count
+            sums["loss"] += float(model.loss(output, y, *weights)) * count
+            if torch.is_tensor(y) and y.ndim == 1 and y.dtype == torch.int64 and getattr(output, "ndim", 0) == 2:
+                if output.shape[1] > 1:
+                    sums["accuracy"] += float((output.argmax(1) == y).sum())
+    if not samples:
+        return {"samples": 0}
+    return {**{name: total / samples for name, total in sums.items()}, "samples": samples}
+
+
+def _count(batch: Any) -> int:
+    """The number of samples in a batch, by its targets if it has any. Labels that cross-entropy ignores do not
+    count."""
+    if str(getattr(batch[1], "dtype", "")) == "torch.int64":
+        return int((batch[1] != -100).sum())
+    value = batch[0] if batch[1] is None else batch[1]
+    return len(next(iter(value.values())) if isinstance(value, dict) else value)
 
 
 def move_to_device(model: TorchModel) -> None:
@@ -224,71 +339,3 @@ def _is_plain(value):
     if isinstance(value, (list, tuple)):
         return all(map(_is_plain, value))
     return value is None or isinstance(value, (bool, int, float, str)) or hasattr(value, "data_ptr")
-
-
-def _write_state(path, state):
-    """Writes one safetensors file: tensors as bytes, everything else as JSON. The encoding is deterministic
-    and contains no pickled code."""
-    import torch
-
-    tensors, seen = [], {}
-
-    def walk(value, place):
-        if isinstance(value, torch.Tensor):
-            value = value.detach()
-            memory = (value.data_ptr(), tuple(value.shape), value.stride(), value.dtype)
-            # Tied weights are kept once.
-            if value.numel() and memory in seen:
-                return {"tensor": seen[memory]}
-            seen[memory] = len(tensors)
-            flat = value.cpu().contiguous().reshape(-1)
-            data = flat.view(torch.uint8).numpy().tobytes() if flat.numel() else b""
-            tensors.append((place, data))
-            kind = str(value.dtype).removeprefix("torch.")
-            place = {} if value.device.type == "cpu" else {"device": value.device.type}
-            return {"tensor": len(tensors) - 1, "kind": kind, "shape": list(value.shape), **place}
-        if isinstance(value, dict):
-            return {"dict": [[key, walk(inner, f"{place}.{key}")] for key, inner in value.items()]}
-        if isinstance(value, (list, tuple)):
-            kind = "list" if isinstance(value, list) else "tuple"
-            return {kind: [walk(inner, f"{place}.{at}") for at, inner in enumerate(value)]}
-        if value is None or isinstance(value, (bool, int, float, str)):
-            return value
-        raise TypeError(f"self.{place} is a {type(value).__name__}, expected tensors, numbers or strings")
-
-    tree = {name: walk(value, name) for name, value in sorted(state.items())}
-    head, end = {"__metadata__": {"wallaby": json.dumps(tree)}}, 0
-    for at, (place, data) in enumerate(tensors):
-        head[f"{at:05} {place}"] = {"dtype": "U8", "shape": [len(data)], "data_offsets": [end, end + len(data)]}
-        end += len(data)
-    head = json.dumps(head).encode()
-    head += b" " * (-len(head) % 8)
-    with open(path, "wb") as file:
-        file.write(struct.pack("<Q", len(head)) + head)
-        file.writelines(data for _, data in tensors)
-
-
-def _read_state(path):
-    import torch
-
-    arrays, metadata = _tensors(path)
-    arrays, read = [arrays[name] for name in sorted(arrays)], {}
-
-    def walk(value):
-        if not isinstance(value, dict):
-            return value
-        if "tensor" in value:
-            at = value["tensor"]
-            if at not in read:
-                kind, shape = getattr(torch, value["kind"]), value["shape"]
-                data = torch.from_numpy(arrays[at].copy())
-                whole = data.view(kind).reshape(shape) if len(data) else torch.empty(shape, dtype=kind)
-                device = value.get("device", "cpu")
-                read[at] = whole if device == "cuda" and not torch.cuda.is_available() else whole.to(device)
-            return read[at]
-        ((kind, inner),) = value.items()
-        if kind == "dict":
-            return {key: walk(each) for key, each in inner}
-        return (list if kind == "list" else tuple)(walk(each) for each in inner)
-
-    return {name: walk(value) for name, value in json.loads(metadata["wallaby"]).items()}

@@ -42,6 +42,8 @@ def report(*values: Any, **metrics: Any) -> None:
         raise TypeError(f"{metrics or values} has no scalar metric, expected one such as accuracy=0.9")
     if "WALLABY_FORKS" in os.environ:
         raise LookupError("only a trial can report")
+    # From here on, a checkpoint that is loaded is the trial's own.
+    os.environ.pop("WALLABY_DONOR", None)
     if _rank() == 0 and not send("report", found):
         print(json.dumps(found), flush=True)
 

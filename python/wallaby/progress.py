@@ -22,7 +22,7 @@ class Progress:
     def take(self, line: str) -> None:
         """Handles one line of `wallaby run --json`."""
         event = json.loads(line) if line.startswith('{"') else {}
-        kind = event.get("event")
+        kind, self.name = event.get("event"), event.get("run", self.name)
         held, self.held = self.held or [], None
         for remark in held:
             self.warn(remark)

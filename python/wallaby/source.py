@@ -52,7 +52,7 @@ def load(place: str) -> Any:
     found = getattr(script, name, None)
     if not callable(found):
         own = [it for it, value in vars(script).items() if getattr(value, "__module__", "") == module]
-        sys.exit(f"{path} has no {name}, it has {', '.join(own) or 'nothing of its own'}")
+        sys.exit(f"{path} has no {name}, it defines {', '.join(own) or 'nothing'}")
     return found
 
 
@@ -282,7 +282,7 @@ class _Script:
 
     def _refusal(self, name, value, why):
         return (
-            f"{self.wanted} uses {name}, a {type(value).__name__} that other processes cannot have ({why}): "
+            f"{self.wanted} uses {name}, a {type(value).__name__} that other processes cannot load ({why}): "
             f"create it inside {self.wanted}, or in a module that you import"
         )
 

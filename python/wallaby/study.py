@@ -8,7 +8,6 @@ import json
 import os
 import pathlib
 import re
-import shutil
 import sys
 import tempfile
 from typing import Any, Callable, Optional, Union
@@ -16,6 +15,7 @@ from typing import Any, Callable, Optional, Union
 from . import source
 from .identity import Walk, identity
 from .models import Rows, TorchModel
+from .partitions import Table
 from .process import StudyFailed, can_copy, follow, output_of
 from .progress import Progress
 
@@ -38,7 +38,7 @@ def run(
     model: Model = "mlp",
     *,
     data: Any = None,
-    target: Union[str, int, None] = None,
+    target: Union[str, int, list[str], None] = None,
     space: Optional[Space] = None,
     metric: Union[str, list[str], None] = None,
     direction: Union[str, list[str], None] = None,
@@ -63,7 +63,7 @@ def run(
         model: A function of the configuration that returns the objective, a class such as a `TorchModel`, a shell
             command with `{name}` placeholders, or one or more built-in families, such as "trees".
         data: A path, URL, DataFrame or pair of arrays `(x, y)`. Functions and commands load their own data.
-        target: The name or index of the column to predict.
+        target: The name or index of the column to predict; for a class, also a list of them.
         space: For each hyperparameter a list of choices, a fixed value, or a range such as
             `dict(low=1e-4, high=1e-1, scale="log")`.
         metric: The objective's name, or a list for multi-objective search. Required for functions and commands.
@@ -102,14 +102,18 @@ def run(
     if callable(model):
         study._code, study._forked, study._identity = model, plan.copied, plan.code_marks[0]
     progress = Progress(str(study.path))
+
+    def take(line: str) -> None:
+        progress.take(line)
+        study.path = pathlib.Path(progress.name)
+
     try:
         if cluster:
-            if arguments:
-                follow(
-                    [*arguments, "--json"] if arguments[0] == "submit" else arguments, progress.take, progress.warn
-                )
-            arguments = ["watch", str(study.path), "--cluster", cluster]
-        follow([*arguments, "--json"], progress.take, progress.warn, plan.copied)
+            printed: list[str] = []
+            follow([*arguments, "--json"], printed.append, progress.warn)
+            progress.name = json.loads("".join(printed))["study"]
+            study.path, arguments = pathlib.Path(progress.name), ["watch", progress.name, "--cluster", cluster]
+        follow([*arguments, "--json"], take, progress.warn, plan.copied)
     except KeyboardInterrupt:
         progress.end(f"paused; repeat the call to resume, or see results with wallaby.Study({str(study.path)!r})")
         raise
@@ -230,7 +234,7 @@ class Plan:
         self.files |= files
         self.set_code(kind, name, text)
 
-    def set_data(self, data: Any, target: Union[str, int, None]) -> None:
+    def set_data(self, data: Any, target: Union[str, int, list[str], None]) -> None:
         if data is not None:
             self._table("data")["path"] = self._path_of(data)
         if target is None and isinstance(data, tuple):
@@ -251,7 +255,7 @@ class Plan:
         return name
 
     def _title(self, code_marks: list[Any]) -> str:
-        # A larger budget is the same study, and so are more slots.
+        """The study's name. Stored studies are found by it, so its formula never changes."""
         budget = self.document.get("budget", {})
         others = {key: value for key, value in budget.items() if key not in ("trials", "epochs")}
         same = [{**self.document, "budget": others, "run": None}, code_marks + self.marks]
@@ -274,9 +278,8 @@ class Plan:
         return old if claim.read_text() == title else title
 
     def prepare(self, folder: pathlib.Path, cluster: Optional[str] = None) -> "tuple[Study, list[str]]":
-        """Writes the study's files; returns the study and the arguments that start or resume it."""
+        """Writes the study's files; returns the study and the arguments that start, resume or extend it."""
         self._table("study")["name"] = self.name
-        budget = self.document.get("budget", {})
         title = self._stored_title(folder)
         given = folder / f"{title}.study"
         given.mkdir(parents=True, exist_ok=True)
@@ -292,15 +295,19 @@ class Plan:
                 document[section] = {**document[section], key: _from_caller(document[section][key], given)}
         file = given / "study.json"
         file.write_text(json.dumps(document, indent=2, default=_plain) + "\n")
-        study = Study(title, cluster) if cluster else Study(folder / title)
-        return study, study._continuation(file, budget)
+        if cluster:
+            return Study(title, cluster), ["submit", str(file), "--ensure", "--name", title, "--cluster", cluster]
+        return Study(folder / title), ["run", str(file), "--ensure", "--run", str(folder / title)]
 
 
 def _from_caller(value: Any, given: pathlib.Path) -> Any:
-    """Makes paths absolute that exist in the working directory, and not beside the study file."""
+    """Makes patterns absolute, and paths that exist in the working directory, and not beside the study file."""
     if isinstance(value, list):
         return [_from_caller(item, given) for item in value]
-    if isinstance(value, (str, os.PathLike)) and os.path.exists(value) and not (given / value).exists():
+    if not isinstance(value, (str, os.PathLike)) or re.match(r"\w+://", os.fspath(value)):
+        return value
+    is_pattern = re.search(r"[*?\[{]", os.fspath(value))
+    if (is_pattern or os.path.exists(value)) and not (given / value).exists():
         return os.path.abspath(value)
     return value
 
@@ -371,36 +378,6 @@ class Study:
         cluster = ["--cluster", self.cluster] if self.cluster else []
         code = self._unchanged_code() if command == "predict" and can_copy() else None
         return output_of([command, str(self.path), *cluster, *more], code)
-
-    def _continuation(self, file, budget):
-        """The command-line arguments that start, resume or extend this study."""
-        begin = ["run", str(file), "--run", str(self.path)]
-        if self.cluster:
-            begin = ["submit", str(file), "--name", str(self.path), "--cluster", self.cluster]
-        elif not (self.path / "run.json").exists():
-            return begin
-        try:
-            about = json.loads(self._ask("show", "--json"))
-        except StudyFailed:
-            if self.cluster:
-                return begin
-            raise
-        if about["state"] == "ended" and not about["best"]:
-            # Whatever was wrong, the same call says that it is to be tried again.
-            if self.cluster:
-                self._ask("delete", "--yes")
-            else:
-                shutil.rmtree(self.path)
-            return begin
-        # A grid may have fewer points than the budget has trials.
-        is_exhausted = about["trials"] >= (about["grid_points"] or float("inf"))
-        keys = ("epochs",) if is_exhausted else ("trials", "epochs")
-        more = [f"--{key}={budget[key]}" for key in keys if budget.get(key, 0) > about[key]]
-        if self.cluster:
-            # Submitting again restores lost data, but would be rejected if unrelated project files have changed.
-            again = begin if "data" in about["document"] and about["state"] == "paused" else []
-            return ["extend", str(self.path), *more, "--cluster", self.cluster] if more else again
-        return ["extend" if more else "resume", str(self.path), *more]
 
     @property
     def trials(self) -> Any:
@@ -513,7 +490,7 @@ class Best:
         model.load(str(folder / "model.state"))
         return model.answering() if isinstance(model, TorchModel) else model
 
-    def rows(self, data: Any) -> Rows:
+    def rows(self, data: Any) -> Union[Rows, Table]:
         """Preprocesses data as in training (scaling, one-hot encoding), for a study of a class.
 
         Pass the result to `model.scores`, or take the array from its `x`.
@@ -522,7 +499,8 @@ class Best:
         with _as_file(data) as path, tempfile.TemporaryDirectory() as folder:
             rows = os.path.join(folder, "rows")
             self.study._ask("predict", "--data", path, "--rows", rows)
-            return Rows(rows, python["data"], 0, lambda done, of: None)
+            kind = Table if python["data"].get("format") == "raw" else Rows
+            return kind(rows, python["data"], 0, lambda done, of: None)
 
     def predict(self, data: Any, **options: Union[str, bool, list[str]]) -> Any:
         """Predictions for a file, or for a DataFrame or array with the training columns.

@@ -9,7 +9,6 @@ import gc
 import json
 import os
 import pathlib
-import random
 import socket
 import sys
 import threading
@@ -20,7 +19,8 @@ if not __package__:
     # This file was started, not imported.
     sys.path[0] = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
-from wallaby import models, programs, source  # noqa: E402
+from wallaby import inherit, models, programs, source, units  # noqa: E402
+from wallaby.units import StateLost  # noqa: E402, F401
 
 _PROTOCOL = 1
 
@@ -29,22 +29,6 @@ _MUCH = 1 << 20
 
 # The file descriptors of what is printed and of errors.
 _PRINTED = (1, 2)
-
-# So many examples show whether a state is whole.
-_FEW = 64
-
-
-class StateLost(Exception):
-    """A checkpoint lacks state that training depends on."""
-
-
-def _seed(seed):
-    """Seeds the global RNGs, so that a unit does not depend on what ran before it."""
-    random.seed(seed)
-    if "numpy" in sys.modules:
-        sys.modules["numpy"].random.seed(seed % 2**32)
-    if "torch" in sys.modules:
-        sys.modules["torch"].manual_seed(seed)
 
 
 def run(code):
@@ -58,7 +42,10 @@ def run(code):
 
 
 def _call(function):
-    _seed(int(os.environ["WALLABY_SEED"]))
+    units.seed(int(os.environ["WALLABY_SEED"]))
+    if "WALLABY_DONOR" in os.environ:
+        if "torch" in sys.modules or any("import torch" in text for _, text in source.local_modules().values()):
+            inherit.patch_torch()
     result = function(json.loads(os.environ["WALLABY_CONFIG"]))
     returned = programs.numbers(result if isinstance(result, dict) else {os.environ["WALLABY_METRIC"]: result})
     multiprocessing = sys.modules.get("multiprocessing")
@@ -92,6 +79,7 @@ def _work(model):
         wire.sendall((json.dumps(answer) + "\n").encode())
 
     tell(protocol=_PROTOCOL)
+    served = units.Units(model, lambda done, of: tell(done=done, of=of))
     for line in wire.makefile():
         order = json.loads(line)
         os.environ.update(
@@ -99,81 +87,9 @@ def _work(model):
             WALLABY_SLOT=str(order["slot"]),
             WALLABY_SEED=str(order["trial_seed"]),
         )
-        if order.get("check"):
-            _check(model, order)
-        trial = _trial(model, order, order["state"])
-        _seed(order["unit_seed"])
-        rows = _rows(order, lambda done, of: tell(done=done, of=of))
-        if order["do"] == "train":
-            metrics = trial.train(rows) or {}
-            trial.save(order["next"])
-        else:
-            metrics, scores = _answers(trial, rows, order)
-            if scores is not None:
-                with open(order["next"], "wb") as file:
-                    file.write(scores.tobytes())
+        response = served.run(order)
         source.refuse_stale(os.environ.get("WALLABY_STALE", "").split(os.pathsep))
-        tell(metrics={name: repr(float(value)) for name, value in metrics.items()})
-
-
-def _rows(order, tell):
-    return models.Rows(order["rows"], order["data"], order["unit_seed"], tell)
-
-
-def _trial(model, order, state):
-    """Builds a fresh model for each unit, so that no state leaks between trials."""
-    _seed(order["trial_seed"])
-    trial = model()
-    trial.config = order["config"]
-    trial.build(order["config"], order["data"])
-    if isinstance(trial, models.TorchModel):
-        models.move_to_device(trial)
-    if state:
-        trial.load(state)
-    return trial
-
-
-def _answers(trial, rows, order):
-    """The model's own validation metrics, or else the scores to compute them from."""
-    import numpy as np
-
-    if hasattr(trial, "validate"):
-        return trial.validate(rows), None
-    scores = np.asarray(trial.scores(rows))
-    if scores.ndim == 1 and order["data"]["outputs"] == 2:
-        # How much more likely the second class is.
-        scores = np.stack([np.zeros_like(scores), scores], 1)
-    return {}, scores.astype("<f4")
-
-
-def _check(model, order):
-    """Checks that checkpoints are complete: two passes over a few examples must give the same result with and
-    without a save and load between them."""
-    rows = _rows(order, lambda done, of: None).first(_FEW)
-    path = order["next"]
-
-    def learn(trial, seed):
-        _seed(seed)
-        trial.train(rows)
-        return trial
-
-    def answers(trial):
-        metrics, scores = _answers(trial, rows, order)
-        return metrics if scores is None else scores.tobytes()
-
-    trial = learn(_trial(model, order, None), 1)
-    trial.save(path)
-    whole = answers(learn(trial, 2))
-    restored, again = (answers(learn(_trial(model, order, path), 2)) for _ in range(2))
-    os.remove(path)
-    if restored != again:
-        print("training is nondeterministic: the results of this study cannot be reproduced", flush=True)
-    elif whole != restored:
-        names = ", ".join(f"self.{name}" for name in vars(trial) if name != "config")
-        raise StateLost(
-            f"{model.__name__} trains differently after save and load: the checkpoint is missing state "
-            f"from one of {names}"
-        )
+        tell(**{**response, "metrics": {name: repr(float(it)) for name, it in response["metrics"].items()}})
 
 
 # ---- copies of a process that has everything ------------------------------------------------

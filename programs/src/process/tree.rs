@@ -5,6 +5,10 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// Process ids cannot go all the way round in this time.
+const YOUNG: Duration = Duration::from_millis(100);
 
 /// A process group, its descendants, and whatever has inherited its [`MARK`] or its output.
 #[derive(Debug)]
@@ -14,6 +18,7 @@ pub(super) struct Tree {
     pipes: Vec<PathBuf>,
     /// The root's start time. Older processes cannot be members.
     born: u64,
+    created: Instant,
     /// Ids with start times, so that members are still found once they are orphans.
     known: BTreeSet<(u32, u64)>,
 }
@@ -50,12 +55,24 @@ fn pid(id: u32) -> Option<Pid> {
 impl Tree {
     pub(super) fn new(root: u32, folder: &Path, pipes: Vec<PathBuf>) -> Self {
         let mark = format!("{MARK}={}", folder.display()).into_bytes();
-        Self { root, mark, pipes, born: stat(root).map_or(0, |it| it.born), known: BTreeSet::new() }
+        let born = stat(root).map_or(0, |it| it.born);
+        Self { root, mark, pipes, born, created: Instant::now(), known: BTreeSet::new() }
+    }
+
+    /// No member has a lower id. It spares a short trial from reading the status of every process.
+    fn lowest_id(&self) -> u32 {
+        let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+        let newest = load.split_whitespace().nth(4).and_then(|it| it.parse::<u32>().ok());
+        let has_not_wrapped = self.created.elapsed() < YOUNG && newest >= Some(self.root);
+        if has_not_wrapped { self.root } else { 0 }
     }
 
     pub(super) fn members(&mut self) -> Vec<Stat> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let all = entries.filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?));
+        let ids: Vec<u32> =
+            entries.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect();
+        let lowest = self.lowest_id();
+        let all = ids.into_iter().filter(|id| *id >= lowest).filter_map(stat);
         let (mut members, mut others): (Vec<_>, Vec<_>) =
             all.filter(|it| it.born >= self.born).partition(|it| {
                 it.group == self.root

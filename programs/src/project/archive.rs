@@ -36,7 +36,7 @@ fn at(path: &Path) -> impl Fn(io::Error) -> String {
 impl Selection {
     /// Applies the rules to a folder. `elsewhere` are files that the nodes get by other means.
     pub fn of(folder: &Path, rules: &Rules, elsewhere: &[PathBuf]) -> Result<Self, String> {
-        let elsewhere: Vec<_> =
+        let elsewhere: BTreeSet<_> =
             elsewhere.iter().filter_map(|path| path.canonicalize().ok()).collect();
         let mut selection = Self::default();
         selection.walk(&folder.canonicalize().map_err(at(folder))?, "", rules, &elsewhere, None)?;
@@ -54,7 +54,7 @@ impl Selection {
         folder: &Path,
         prefix: &str,
         rules: &Rules,
-        elsewhere: &[PathBuf],
+        elsewhere: &BTreeSet<PathBuf>,
         inherited: Option<&'static str>,
     ) -> Result<(), String> {
         for entry in fs::read_dir(folder).map_err(at(folder))? {
@@ -150,12 +150,12 @@ fn plain_mode(mode: u32) -> u32 {
     if mode & 0o100 == 0 { 0o600 } else { 0o700 }
 }
 
-fn default_reason(path: &Path, elsewhere: &[PathBuf]) -> Option<&'static str> {
+fn default_reason(path: &Path, elsewhere: &BTreeSet<PathBuf>) -> Option<&'static str> {
     let name = path.file_name()?.to_string_lossy();
     let is_log_folder = ["lightning_logs", "mlruns", "wandb"].contains(&&*name);
     match extension(path) {
         _ if name.starts_with('.') => Some("hidden"),
-        _ if elsewhere.iter().any(|other| other == path) => Some("sent separately"),
+        _ if elsewhere.contains(path) => Some("sent separately"),
         _ if path.is_dir() && path.is_symlink() => Some("link to a folder"),
         _ if path.is_dir() => foreign(path).or(is_log_folder.then_some("logs")),
         "log" | "err" => Some("logs"),

@@ -56,8 +56,9 @@ impl TrialProcess {
         checkpoint.is_inexact = !self.capture_printed(job, &mut checkpoint)?;
         if checkpoint.is_inexact {
             self.reports.warn(
-                "the program was past an epoch when its metric was read, so the kept files may be \
-                 incomplete or from a later one; `wallaby.report` waits until they are taken"
+                "the program was past an epoch when its metric was read, so the kept files may \
+                 be incomplete or from a later one; `wallaby.report` waits until they are \
+                 captured"
                     .to_owned(),
             );
         }

@@ -1,0 +1,96 @@
+"""A project folder with a study file, and clusters of real nodes on loopback."""
+
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+import textwrap
+import time
+import unittest
+
+from servers import free_ports
+
+from wallaby.process import program
+
+
+class Project(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.root = pathlib.Path(folder.name)
+        # Nodes that run as root start user code under other accounts.
+        self.root.chmod(0o755)
+        self.project = self.root / "project"
+        self.project.mkdir()
+        self.environment = {**os.environ, "WALLABY_PYTHON": sys.executable, "XDG_CACHE_HOME": f"{self.root}/cache"}
+        self.nodes = {}
+
+    def write(self, name, text):
+        path = self.project / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(textwrap.dedent(text))
+        return path
+
+    def call(self, *arguments):
+        command = [program(), *map(str, arguments)]
+        options = {"capture_output": True, "text": True, "timeout": 240}
+        return subprocess.run(command, cwd=self.project, env=self.environment, **options)
+
+    def wallaby(self, *arguments):
+        done = self.call(*arguments)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done.stdout
+
+    def refusal(self, *arguments):
+        done = self.call(*arguments)
+        self.assertNotEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done.stdout + done.stderr
+
+    def json(self, *arguments):
+        return json.loads(self.wallaby(*arguments, "--json"))
+
+    def wait_for(self, condition, seconds=120):
+        deadline = time.monotonic() + seconds
+        while not (found := condition()):
+            self.assertLess(time.monotonic(), deadline, [it.read_text() for it in self.root.glob("*.log")])
+            time.sleep(0.05)
+        return found
+
+    def start_cluster(self, count, flags, python=sys.executable):
+        self.wallaby("cluster", "init", self.root / "cluster")
+        self.addresses = {f"n{at}": f"127.0.0.1:{port}" for at, port in enumerate(free_ports(count))}
+        self.environment["WALLABY_CLUSTER"] = f"{self.root}/cluster/cluster.toml"
+        self.environment["WALLABY_CLUSTER_SEEDS"] = ",".join(self.addresses.values())
+        self.flags = lambda name: ["--python", python, *flags(name)]
+        for name in self.addresses:
+            self.start_node(name)
+        self.wait_for(lambda: all("takes part" in (self.root / f"{it}.log").read_text() for it in self.nodes))
+
+    def start_node(self, name):
+        own = ["--name", name, "--listen", self.addresses[name], "--data", self.root / name, "--slots", 1]
+        own += ["--voters", 3, "--cache", self.root / "node-cache", *self.flags(name)]
+        with open(self.root / f"{name}.log", "a") as log:
+            command = [program(), "node", *map(str, own)]
+            node = self.nodes[name] = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
+        self.addCleanup(node.wait)
+        self.addCleanup(node.kill)
+
+    def end_of(self, study):
+        return self.wait_for(lambda: (it := self.json("status", study))["phase"] == "ended" and it, 600)
+
+    def states(self, study):
+        """The hash of each trial's last checkpoint."""
+        return {row["trial"]: row["state"] for row in self.json("trials", study)}
+
+
+def stored_bytes(folder):
+    """Without links, and without the temporary files of a running node."""
+    total = 0
+    for parent, _, names in os.walk(folder):
+        for path in (pathlib.Path(parent, name) for name in names):
+            with contextlib.suppress(FileNotFoundError):
+                total += 0 if path.is_symlink() or ".unfinished" in str(path) else path.stat().st_size
+    return total

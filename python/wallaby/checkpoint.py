@@ -1,0 +1,161 @@
+"""The checkpoint of a `TorchModel`: one safetensors file, with tensors as bytes and everything else as JSON.
+
+The encoding is deterministic and contains no pickled code.
+"""
+
+import json
+import math
+import mmap
+import struct
+from typing import Any, Optional
+
+_TYPES = {"F32": "<f4", "I32": "<i4", "U8": "u1", "I64": "<i8", "F64": "<f8", "BOOL": "?"}
+
+
+def tensors(path: str) -> tuple[dict[str, Any], dict[str, str]]:
+    """The arrays and metadata of a safetensors file, mapped copy-on-write."""
+    import numpy as np
+
+    with open(path, "rb") as file:
+        mapped = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY)
+    length = struct.unpack("<Q", mapped[:8])[0]
+    head = json.loads(mapped[8 : 8 + length])
+    metadata = head.pop("__metadata__", {})
+    arrays = {}
+    for name, tensor in head.items():
+        kind = np.dtype(_TYPES[tensor["dtype"]])
+        count = math.prod(tensor["shape"])
+        start = 8 + length + tensor["data_offsets"][0]
+        array = np.frombuffer(mapped, kind, count, start) if count else np.empty(0, kind)
+        arrays[name] = array.reshape(tensor["shape"])
+    return arrays, metadata
+
+
+def write(path: str, state: dict[str, Any]) -> None:
+    """Copies at most one tensor at a time."""
+    import torch
+
+    found: list[tuple[str, Any]] = []
+    seen: dict[Any, int] = {}
+
+    def walk(value: Any, place: str) -> Any:
+        if isinstance(value, torch.Tensor):
+            value = value.detach()
+            memory = (value.data_ptr(), tuple(value.shape), value.stride(), value.dtype)
+            # Tied weights are kept once.
+            if value.numel() and memory in seen:
+                return {"tensor": seen[memory]}
+            seen[memory] = len(found)
+            found.append((place, value))
+            kind = str(value.dtype).removeprefix("torch.")
+            device = {} if value.device.type == "cpu" else {"device": value.device.type}
+            return {"tensor": len(found) - 1, "kind": kind, "shape": list(value.shape), **device}
+        if isinstance(value, dict):
+            # Some schedulers list their own methods, which `build` provides again.
+            items = ((key, inner) for key, inner in value.items() if not callable(inner))
+            return {"dict": [[key, walk(inner, f"{place}.{key}")] for key, inner in items]}
+        if isinstance(value, (list, tuple)):
+            kind = "list" if isinstance(value, list) else "tuple"
+            return {kind: [walk(inner, f"{place}.{at}") for at, inner in enumerate(value)]}
+        if value is None or isinstance(value, (bool, int, float, str)):
+            return value
+        raise TypeError(f"self.{place} is a {type(value).__name__}, expected tensors, numbers or strings")
+
+    tree = {name: walk(value, name) for name, value in sorted(state.items())}
+    head: dict[str, Any] = {"__metadata__": {"wallaby": json.dumps(tree)}}
+    end = 0
+    for at, (place, tensor) in enumerate(found):
+        size = tensor.numel() * tensor.element_size()
+        head[f"{at:05} {place}"] = {"dtype": "U8", "shape": [size], "data_offsets": [end, end + size]}
+        end += size
+    header = json.dumps(head).encode()
+    header += b" " * (-len(header) % 8)
+    with open(path, "wb") as file:
+        file.write(struct.pack("<Q", len(header)) + header)
+        for _, tensor in found:
+            if tensor.numel():
+                file.write(tensor.cpu().contiguous().reshape(-1).view(torch.uint8).numpy().data)
+
+
+def read(path: str) -> dict[str, Any]:
+    import torch
+
+    named, metadata = tensors(path)
+    arrays = [named[name] for name in sorted(named, key=lambda name: int(name.partition(" ")[0]))]
+    done: dict[int, Any] = {}
+
+    def walk(value: Any) -> Any:
+        if not isinstance(value, dict):
+            return value
+        if "tensor" in value:
+            at = value["tensor"]
+            if at not in done:
+                dtype, shape = getattr(torch, value["kind"]), value["shape"]
+                data = torch.from_numpy(arrays[at].copy())
+                whole = data.view(dtype).reshape(shape) if len(data) else torch.empty(shape, dtype=dtype)
+                device = value.get("device", "cpu")
+                done[at] = whole if device == "cuda" and not torch.cuda.is_available() else whole.to(device)
+            return done[at]
+        ((kind, inner),) = value.items()
+        if kind == "dict":
+            return {key: walk(each) for key, each in inner}
+        return (list if kind == "list" else tuple)(walk(each) for each in inner)
+
+    return {name: walk(value) for name, value in json.loads(metadata["wallaby"]).items()}
+
+
+def structure(parts: dict[str, Any]) -> dict[str, Any]:
+    """What state dicts omit: which parameters are frozen, which ones each optimizer group has, and settings of
+    modules, such as a dropout rate."""
+    parameters = _parameters(parts)
+    names = {id(parameter): name for name, parameter in parameters.items()}
+    groups = {
+        name: [[names.get(id(it)) for it in group["params"]] for group in part.param_groups]
+        for name, part in parts.items()
+        if hasattr(part, "add_param_group")
+    }
+    settings = {
+        f"{name}.{key}": value
+        for name, module in _modules(parts).items()
+        for key, value in vars(module).items()
+        if isinstance(value, (bool, int, float, str)) and key != "training" and not key.startswith("_")
+    }
+    return {
+        "frozen": [name for name, it in parameters.items() if not it.requires_grad],
+        "groups": groups,
+        "settings": settings,
+    }
+
+
+def changed_structure(parts: dict[str, Any], built: dict[str, Any]) -> Optional[dict[str, Any]]:
+    """The `structure`, with only the settings that differ from `built`; None if nothing does."""
+    now, before = structure(parts), built["settings"]
+    now["settings"] = {name: it for name, it in now["settings"].items() if before.get(name, it) != it}
+    return now if now != {**built, "settings": {}} else None
+
+
+def restructure(parts: dict[str, Any], saved: dict[str, Any]) -> None:
+    """Gives newly built parts a saved `structure`."""
+    parameters, frozen, built = _parameters(parts), set(saved["frozen"]), structure(parts)["groups"]
+    for name, parameter in parameters.items():
+        parameter.requires_grad_(name not in frozen)
+    modules = _modules(parts)
+    for name, value in saved["settings"].items():
+        module, _, key = name.rpartition(".")
+        setattr(modules[module], key, value)
+    for name, groups in saved["groups"].items():
+        if groups != built[name]:
+            optimizer = parts[name]
+            optimizer.param_groups.clear()
+            for group in groups:
+                optimizer.add_param_group({"params": [parameters[it] for it in group]})
+
+
+def _parameters(parts: dict[str, Any]) -> dict[str, Any]:
+    modules = ((name, part) for name, part in parts.items() if hasattr(part, "named_parameters"))
+    return {f"{name}.{inner}": it for name, module in modules for inner, it in module.named_parameters()}
+
+
+def _modules(parts: dict[str, Any]) -> dict[str, Any]:
+    roots = ((name, part) for name, part in parts.items() if hasattr(part, "named_modules"))
+    return {f"{name}.{inner}": it for name, root in roots for inner, it in root.named_modules()}

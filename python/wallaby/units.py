@@ -1,0 +1,252 @@
+"""Runs the units of a class: builds or reuses the model, calls its hooks, trains it and validates it."""
+
+import gc
+import hashlib
+import inspect
+import os
+import random
+import re
+import sys
+import time
+from typing import Any, Callable
+
+from . import inherit, models, programs
+from .partitions import Shards, Table
+
+Order = dict[str, Any]
+Metrics = dict[str, Any]
+
+# So many examples, or batches of a loader, show whether a checkpoint is complete.
+_FEW_ROWS = 64
+_FEW_BATCHES = 2
+
+# Shards cannot be shortened, so they are used for that check only if a pass takes less than this.
+_QUICK_SECONDS = 2.0
+
+# A model with a larger checkpoint is freed before the next one is built.
+_LARGE_BYTES = 64 << 20
+
+# Metrics whose value over all samples is not the mean of their values over the shards.
+_NOT_MEANS = re.compile(
+    r"(^|[^a-z])(auc|auroc|auprc|ap|map|f1|fbeta|precision|recall|r2|rmse|rmsle|perplexity|ppl|bleu|mcc|kappa"
+    r"|iou|miou|dice|macro|balanced|median|max|min|pearson|spearman|corr|correlation|wer|cer|fid)($|[^a-z])"
+)
+
+
+class StateLost(Exception):
+    """A checkpoint lacks state that training depends on."""
+
+
+def seed(value: int) -> None:
+    """Seeds the global RNGs, so that a unit does not depend on what ran before it."""
+    random.seed(value)
+    if "numpy" in sys.modules:
+        sys.modules["numpy"].random.seed(value % 2**32)
+    if "torch" in sys.modules:
+        sys.modules["torch"].manual_seed(value)
+
+
+class Units:
+    """Serves one class. The model of the last training unit may stay loaded for that trial's next unit."""
+
+    def __init__(self, model: Any, tell: Callable[[int, int], None]):
+        self._model, self._tell = model, tell
+        self._loaded: Any = None
+        self._is_large = False
+
+    def run(self, order: Order) -> dict[str, Any]:
+        """Runs a unit and returns the response."""
+        trial, self._loaded = self._loaded if order.get("loaded") else None, None
+        has_shards, stays = order["data"].get("format") == "files", order.get("stays", False)
+        if order.get("check") and not has_shards:
+            stays = self._check(order, _rows(order).first(_FEW_ROWS))
+        if trial is None:
+            trial = self._restore(order)
+        if order["do"] != "train":
+            return self._validate(trial, order)
+        # The checkpoint test has not covered the hook, so its model is reloaded.
+        is_loaded = not _end_epoch(trial, order)
+        seed(order["unit_seed"])
+        began = time.monotonic()
+        metrics = trial.train(_rows(order, self._tell)) or {}
+        is_quick = time.monotonic() - began < _QUICK_SECONDS
+        self._save(trial, order["next"])
+        if order.get("check") and has_shards:
+            has_loader = isinstance(trial, models.TorchModel) and type(trial).train is models.TorchModel.train
+            if (is_quick or has_loader) and getattr(trial, "keep_loaded", None) is not True:
+                trial, is_loaded, rows = None, False, _rows(order)
+                rows._batches_max = _FEW_BATCHES
+                stays = self._check(order, rows)
+        stays = getattr(trial, "keep_loaded", stays)
+        self._loaded = trial if stays and is_loaded else None
+        return {"metrics": metrics, "loaded": bool(stays and is_loaded), "stays": bool(stays)}
+
+    def _build(self, order: Order, config: dict[str, Any]) -> Any:
+        if self._is_large:
+            gc.collect()
+        seed(order["trial_seed"])
+        trial = self._model()
+        trial.config = config
+        trial.build(config, order["data"])
+        if isinstance(trial, models.TorchModel):
+            models.finish_build(trial, "epochs" in order["data"])
+        return trial
+
+    def _restore(self, order: Order) -> Any:
+        donor, config = order.get("donor"), order["config"]
+        before = inherit.snapshot(self._build(order, donor)) if donor else None
+        trial = self._build(order, dict(config))
+        after = inherit.snapshot(trial) if donor else None
+        if order["state"]:
+            trial.load(order["state"])
+        if donor:
+            inherit.merge(trial, before, after)
+            trial.config = config
+            if hasattr(trial, "reconfigure"):
+                trial.reconfigure(config)
+        return trial
+
+    def _save(self, trial: Any, path: str) -> None:
+        trial.save(path)
+        self._is_large = os.path.isfile(path) and os.path.getsize(path) > _LARGE_BYTES
+        if isinstance(trial, models.TorchModel):
+            models.drop_gradients(trial)
+
+    def _validate(self, trial: Any, order: Order) -> dict[str, Any]:
+        seed(order["unit_seed"])
+        rows, rates = _rows(order, self._tell), inherit.rates(trial)
+        metrics, scores = (
+            (_over_shards(trial, rows), None) if isinstance(rows, Shards) else _answers(trial, rows, order)
+        )
+        if scores is not None:
+            with open(order["next"], "wb") as file:
+                file.write(scores.tobytes())
+        warning = "what validate changes is discarded: step the scheduler in end_epoch(self, epoch, metrics)"
+        return {"metrics": metrics, "warnings": [warning] if inherit.rates(trial) != rates else []}
+
+    def _check(self, order: Order, rows: Any) -> bool:
+        """Two short passes must give the same result with and without a save and load between them. Returns
+        whether they also give the same checkpoint, so that a model may stay loaded."""
+        saved, compared = order["next"] + ".check", order["next"] + ".compared"
+        compares, rows.epoch, rows.epochs = "epochs" in order["data"], 1, order.get("epochs") or 0
+
+        def outcome(is_restored: bool) -> tuple[Any, bytes, list[str]]:
+            trial = self._build(order, dict(order["config"]))
+            if is_restored:
+                trial.load(saved)
+            else:
+                seed(1)
+                trial.train(rows)
+                self._save(trial, saved)
+            seed(2)
+            trial.train(rows)
+            if compares:
+                trial.save(compared)
+            seed(3)
+            metrics, scores = _answers(trial, rows, order)
+            names = [name for name in vars(trial) if name not in ("config", "_built")]
+            return repr(metrics if scores is None else scores.tobytes()), _digest(compared), names
+
+        try:
+            (whole, whole_bytes, names), (restored, restored_bytes, _) = outcome(False), outcome(True)
+            if whole == restored:
+                return compares and whole_bytes == restored_bytes
+            if outcome(True)[0] != restored:
+                print("training is nondeterministic: the results of this study cannot be reproduced", flush=True)
+                return compares
+        finally:
+            for path in filter(os.path.exists, (saved, compared)):
+                os.remove(path)
+        raise StateLost(
+            f"{self._model.__name__} trains differently after save and load: the checkpoint is missing state "
+            f"from one of {', '.join(f'self.{name}' for name in names)}"
+        )
+
+
+def _digest(path: str) -> bytes:
+    digest = hashlib.sha1(usedforsecurity=False)
+    if os.path.isfile(path):
+        with open(path, "rb") as file:
+            while block := file.read(1 << 20):
+                digest.update(block)
+    return digest.digest()
+
+
+def _rows(order: Order, tell: Callable[[int, int], None] = lambda done, of: None) -> Any:
+    data = order["data"]
+    rows: Any
+    if data.get("format") == "files":
+        rows = Shards(order["shards"], order["unit_seed"])
+    elif data.get("format") == "raw":
+        rows = Table(order["shards"][0], data, order["unit_seed"], tell)
+    else:
+        rows = models.Rows(order["rows"], data, order["unit_seed"], tell)
+    rows.epoch, rows.epochs = order.get("epoch", 0), order.get("epochs") or 0
+    return rows
+
+
+def _end_epoch(trial: Any, order: Order) -> bool:
+    """Whether the hook ran. It precedes the next epoch's first pass, whose checkpoint keeps its changes."""
+    hook = getattr(trial, "end_epoch", None)
+    if order.get("previous") is None or not callable(hook) or "epochs" not in order["data"]:
+        return False
+    try:
+        inspect.signature(hook).bind(0, {})
+    except TypeError:
+        print("wallaby: end_epoch is not called, because it does not take (epoch, metrics)", flush=True)
+        return False
+    before = models.part_types(trial)
+    seed(order["unit_seed"] + 1)
+    hook(order["epoch"] - 1, order["previous"])
+    for name, kind in models.part_types(trial).items():
+        if before.get(name) is not kind:
+            raise StateLost(f"end_epoch sets self.{name} to a new {kind.__name__}: create it in build instead")
+    return True
+
+
+def _answers(trial: Any, rows: Any, order: Order) -> tuple[Metrics, Any]:
+    """The model's own validation metrics, or else the scores to compute them from."""
+    if hasattr(trial, "validate") or order["data"]["task"] is None:
+        return _own_metrics(trial, rows), None
+    import numpy as np
+
+    scores = trial.scores(rows)
+    scores = np.asarray(scores.detach().float().cpu() if hasattr(scores, "detach") else scores)
+    if scores.ndim == 1 and order["data"]["outputs"] == 2:
+        # How much more likely the second class is.
+        scores = np.stack([np.zeros_like(scores), scores], 1)
+    return {}, scores.astype("<f4")
+
+
+def _own_metrics(trial: Any, rows: Any) -> Metrics:
+    if not hasattr(trial, "validate") and not isinstance(trial, models.TorchModel):
+        raise TypeError(
+            f"{type(trial).__name__} needs validate(self, rows), which returns metrics such as "
+            '{"loss": 0.3, "samples": 1000}: this data has no single target to compute them from'
+        )
+    metrics = trial.validate(rows) if hasattr(trial, "validate") else models.evaluate(trial, rows)
+    if not isinstance(metrics, dict):
+        raise TypeError(f'validate returned {metrics!r}, expected metrics by name, such as {{"loss": 0.3}}')
+    return metrics
+
+
+def _over_shards(trial: Any, rows: Shards) -> Metrics:
+    """Means of the shards' metrics, weighted by `samples`. Where that would be wrong, one call gets all shards."""
+    results: list[dict[str, float]] = []
+    for path in rows.paths:
+        shard = Shards([path], rows.seed)
+        shard.epoch, shard.epochs = rows.epoch, rows.epochs
+        metrics = _own_metrics(trial, shard)
+        if len(rows.paths) == 1:
+            return metrics
+        if "samples" not in metrics or any(_NOT_MEANS.search(name.lower()) for name in metrics):
+            whole = _own_metrics(trial, rows)
+            if "samples" in metrics and whole.get("samples") == metrics["samples"]:
+                raise ValueError(f"validate counted one of its {len(rows.paths)} shards: read all of rows.paths")
+            return whole
+        results += [programs.numbers(metrics)] if metrics["samples"] else []
+    total = sum(result["samples"] for result in results)
+    if not total or any(result.keys() != results[0].keys() for result in results):
+        raise ValueError(f"validate returned {results[:3]}, expected samples, and the same metrics for each shard")
+    means = {name: sum(it[name] * it["samples"] for it in results) / total for name in results[0]}
+    return {**means, "samples": total}
