@@ -16,6 +16,7 @@ mod events;
 mod export;
 mod extend;
 mod fetch;
+mod foreground;
 mod hashes;
 mod help;
 mod label;
@@ -48,12 +49,12 @@ mod watch;
 mod weights;
 mod worker;
 
+use crate::api::responses::Ack;
 use crate::error::Code;
-use crate::recorded::Recorded;
-use crate::report::Past;
+use crate::service::job;
+use crate::system::stderr::report;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
-pub(crate) use list::json_of;
-use run_path::{RunPath, lock_run, look_at_run, read_run, report_recovery};
+use run_path::{RunPath, connect};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
@@ -184,8 +185,22 @@ struct Manner {
     plain: bool,
 }
 
+/// The flag of changes that would count twice if they were repeated.
+#[derive(Debug, Args)]
+struct Idempotency {
+    /// Apply the same change with the same key only once [default: a random key,
+    /// reused only after an unknown outcome]
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
+}
+
 /// Runs the command line of this process with these model families.
 pub fn main(registry: Registry) -> ExitCode {
+    if std::env::args_os().skip(1).eq([job::ARGUMENT]) {
+        init_logging("off");
+        job::serve(&registry);
+        return ExitCode::SUCCESS;
+    }
     let matches = help::grouped(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     init_logging(cli.command.diagnostics());
@@ -197,19 +212,19 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Retry(args) => retry::retry(&args, &registry),
         Command::Enqueue(args) => enqueue::enqueue(&args, &registry),
         Command::Models(args) => models::models(&args, &registry),
-        Command::Devices(args) => devices::devices(&args),
-        Command::List(args) => list::list(&args),
-        Command::Show(args) => show::show(&args),
-        Command::Label(args) => label::label(&args),
-        Command::Trials(args) => trials::trials(&args),
-        Command::Best(args) => best::best(&args),
+        Command::Devices(args) => devices::devices(&args, &registry),
+        Command::List(args) => list::list(&args, &registry),
+        Command::Show(args) => show::show(&args, &registry),
+        Command::Label(args) => label::label(&args, &registry),
+        Command::Trials(args) => trials::trials(&args, &registry),
+        Command::Best(args) => best::best(&args, &registry),
         Command::Weights(args) => weights::weights(&args, &registry),
         Command::Predict(args) => predict::predict(&args, &registry),
-        Command::Export(args) => export::export(&args),
-        Command::Hashes(args) => hashes::hashes(&args),
-        Command::Report(args) => report::report(&args),
-        Command::Ui(args) => ui::ui(&args),
-        Command::Logs(args) => logs::logs(&args),
+        Command::Export(args) => export::export(&args, &registry),
+        Command::Hashes(args) => hashes::hashes(&args, &registry),
+        Command::Report(args) => report::report(&args, &registry),
+        Command::Ui(args) => ui::ui(&args, &registry),
+        Command::Logs(args) => logs::logs(&args, &registry),
         Command::Worker(args) => worker::worker(&args),
         Command::Verify(args) => verify::verify(&args, &registry),
         Command::Simulate(args) => simulate::simulate(&args),
@@ -219,24 +234,24 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Man(args) => man::man(&args),
         Command::Cluster(args) => cluster::cluster(&args),
         Command::Node(args) => node::node(&args, &registry),
-        Command::Nodes(args) => nodes::nodes(&args),
-        Command::Members(args) => members::members(&args),
-        Command::User(args) => user::user(&args),
+        Command::Nodes(args) => nodes::nodes(&args, &registry),
+        Command::Members(args) => members::members(&args, &registry),
+        Command::User(args) => user::user(&args, &registry),
         Command::Login(args) => login::login(&args),
         Command::Logout(args) => login::logout(&args),
-        Command::Events(args) => events::events(&args),
+        Command::Events(args) => events::events(&args, &registry),
         Command::Dev(args) => dev::dev(&args),
         Command::Submit(args) => submit::submit(&args, &registry),
-        Command::Status(args) => status::status(&args),
-        Command::Watch(args) => watch::watch(&args),
-        Command::Wait(args) => wait::wait(&args),
-        Command::Pause(args) => steer::pause(&args),
-        Command::Cancel(args) => steer::cancel(&args),
-        Command::Priority(args) => steer::priority(&args),
-        Command::Delete(args) => delete::delete(&args),
+        Command::Status(args) => status::status(&args, &registry),
+        Command::Watch(args) => watch::watch(&args, &registry),
+        Command::Wait(args) => wait::wait(&args, &registry),
+        Command::Pause(args) => steer::pause(&args, &registry),
+        Command::Cancel(args) => steer::cancel(&args, &registry),
+        Command::Priority(args) => steer::priority(&args, &registry),
+        Command::Delete(args) => delete::delete(&args, &registry),
         Command::Fetch(args) => fetch::fetch(&args, &registry),
-        Command::Drain(args) => steer::drain(&args),
-        Command::Backup(args) => backup::backup(&args),
+        Command::Drain(args) => steer::drain(&args, &registry),
+        Command::Backup(args) => backup::backup(&args, &registry),
         Command::Restore(args) => backup::restore(&args),
         Command::Recover(args) => backup::recover(&args),
     };
@@ -249,43 +264,15 @@ pub fn main(registry: Registry) -> ExitCode {
     }
 }
 
-/// A run that was read already.
-pub(crate) struct ReadRun<'a> {
-    pub(crate) recorded: &'a Recorded,
-    pub(crate) past: &'a Past,
-}
-
-/// A command that only reads a run, and prints JSON.
-pub(crate) enum Question {
-    Show(show::ShowArgs),
-    Trials(trials::TrialsArgs),
-    Figures(report::ReportArgs),
-}
-
-impl Question {
-    /// `None` if the command is another one.
-    pub(crate) fn of(arguments: &[String]) -> Option<Self> {
-        let name = std::iter::once("wallaby").chain(arguments.iter().map(String::as_str));
-        match Cli::try_parse_from(name).ok()?.command {
-            Command::Show(args) => Some(Self::Show(args)),
-            Command::Trials(args) => Some(Self::Trials(args)),
-            Command::Report(args) if args.json => Some(Self::Figures(args)),
-            _ => None,
-        }
-    }
-
-    /// What the command prints.
-    pub(crate) fn answer(&self, run: &ReadRun) -> Result<String, crate::Error> {
-        match self {
-            Self::Show(args) => show::text(args, run.recorded),
-            Self::Trials(args) => trials::text(args, run.recorded),
-            Self::Figures(args) => report::text(args, run),
-        }
-    }
-}
-
 /// An outcome other than an error.
 type Outcome = Result<Code, crate::Error>;
+
+fn acknowledge(ack: &Ack) -> Outcome {
+    if !ack.message.is_empty() {
+        show(&format!("{}\n", ack.message));
+    }
+    Ok(Code::Done)
+}
 
 /// How many characters a line of standard output has, if it is a terminal.
 fn width() -> Option<usize> {
@@ -321,15 +308,6 @@ fn shown(code: Code) -> Outcome {
             let source = std::io::Error::new(error.kind(), error.to_string());
             Err(crate::Error::file(Path::new("standard output"), source))
         }
-    }
-}
-
-/// Writes an error or a warning, each line with the program's name.
-pub(crate) fn report(text: &str) {
-    use std::io::Write;
-    let mut out = std::io::stderr().lock();
-    for line in text.lines() {
-        let _ = writeln!(out, "wallaby: {line}");
     }
 }
 

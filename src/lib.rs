@@ -18,51 +18,24 @@
 //! The binary understands every command of `wallaby`, and `[model] family = "…"` finds yours.
 //! `examples/own_model.rs` is a whole one.
 
-mod advice;
-mod anew;
-mod best_model;
-mod best_state;
-mod changes;
-mod clean;
+mod api;
 pub mod cli;
 pub mod cluster;
-mod code;
-mod data_table;
-mod description;
-pub mod error;
-mod filter;
-#[doc(hidden)]
-pub mod fuzzing;
-mod json;
-mod known;
-mod launch;
-mod moment;
-mod observer;
-mod open_run;
-mod orders;
-mod overview;
-mod predict;
-mod printed;
-mod progress;
-mod ranking;
-mod recorded;
-mod refusal;
+mod format;
+mod node;
 mod report;
-mod results;
-pub mod run_folder;
-mod same_study;
-mod scratch;
-mod sheet;
-mod signals;
+mod run;
+mod service;
 pub mod study_file;
-mod table;
-mod too_large;
+mod system;
 mod trackers;
-mod verify;
 mod web;
-mod whole_file;
 
+pub use api::error;
 pub use error::Error;
+pub use run::folder as run_folder;
+#[doc(hidden)]
+pub use study_file::fuzzing;
 pub use wallaby_train::{Family, Registry};
 pub use {wallaby_core, wallaby_data, wallaby_train};
 

@@ -9,16 +9,19 @@
 pub(crate) mod budget_section;
 mod canonical;
 mod constraints;
+mod data_layout;
 mod data_section;
 mod domains;
 mod excerpt;
 pub(crate) mod field;
+#[doc(hidden)]
+pub mod fuzzing;
 mod json_tree;
+mod lag;
 mod line_index;
 pub(crate) mod memory_size;
 mod mistake;
 mod model_section;
-mod nearest;
 pub(crate) mod node;
 mod objective_section;
 mod overrides;
@@ -35,9 +38,9 @@ mod syntax;
 pub(crate) mod toml_tree;
 
 pub(crate) use budget_section::seconds_of;
+pub(crate) use data_layout::Layout;
 pub use data_section::DataSection;
 pub use mistake::{Mistake, Mistakes};
-pub(crate) use nearest::nearest;
 pub use objective_section::ObjectiveSection;
 pub(crate) use objective_section::usual_direction;
 pub use run_section::RunSection;
@@ -53,9 +56,11 @@ use std::path::Path;
 use wallaby_core::models::Models;
 use wallaby_core::program::KEEP;
 use wallaby_core::seed::Seed;
+use wallaby_core::spec::Scheduling;
 use wallaby_core::spec::{Budget, Ranking, Search, Spec};
 use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
+use wallaby_train::DeviceKind;
 
 /// A study as its file describes it, without mistakes and with defaults filled in.
 #[derive(Debug, Clone, PartialEq)]
@@ -86,6 +91,8 @@ pub struct StudyFile {
     file: String,
     /// Where the keys of the data stand in it, for the same.
     places: data_section::Places,
+    /// Its text, if errors are to show their source line.
+    source: Option<String>,
 }
 
 impl StudyFile {
@@ -111,6 +118,20 @@ impl StudyFile {
         report.finish(study)
     }
 
+    /// Errors that are found after the data is read will show their line of `text`.
+    pub(crate) fn with_source(self, text: String) -> Self {
+        Self { source: Some(text), ..self }
+    }
+
+    /// A line break and the source line of the key that `error` is about; empty if there is none.
+    pub(crate) fn excerpt(&self, error: &DataError) -> String {
+        let place = data_section::key_of(error).and_then(|key| self.places.get(key));
+        let (Some(Origin::Line(line, at)), Some(text)) = (place, &self.source) else {
+            return String::new();
+        };
+        excerpt::excerpt(text, *line, *at, None).map_or(String::new(), |it| format!("\n{it}"))
+    }
+
     /// The name of the file.
     pub(crate) fn file_name(&self) -> &str {
         &self.file
@@ -129,6 +150,20 @@ impl StudyFile {
         }
     }
 
+    /// The device that a cluster's nodes need: only one that the file names, and only for built-in models.
+    pub(crate) fn required_device(&self) -> Option<DeviceKind> {
+        self.run.device.filter(|_| self.stated.contains("run.device") && self.program.is_none())
+    }
+
+    fn scheduling(&self) -> Scheduling {
+        Scheduling {
+            // Set on submission: a local run has one device.
+            device: None,
+            mixed_numerics: self.run.mixed_numerics,
+            no_backups: !self.run.speculative,
+        }
+    }
+
     /// The specification for core, once the data is known: settles the objective.
     ///
     /// # Errors
@@ -140,7 +175,7 @@ impl StudyFile {
         let program = self.program.as_ref();
         let returns = program.is_some_and(|program| program.kind == "function");
         let ranking = self.objective.epoch.unwrap_or(returns.then_some(Ranking::Returned));
-        report.finish(Spec {
+        let spec = report.finish(Spec {
             name: self.name.clone(),
             seed: self.seed,
             models: self.models.clone(),
@@ -154,7 +189,9 @@ impl StudyFile {
             // A leader that can fall back needs the checkpoint of the runner-up.
             keep: self.objective.keep.or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
             program: program.map(|program| program.spec.clone()),
-        })
+            scheduling: Some(self.scheduling()).filter(|it| *it != Scheduling::default()),
+        });
+        spec.map_err(|errors| errors.with_source(self.source.as_deref().unwrap_or_default()))
     }
 }
 
@@ -191,7 +228,7 @@ fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -
     let model = model_section::check(root, folder, families, report);
     let program = model.reader();
     let own_metrics = (program.is_some(), model.program().is_some());
-    let mut data = data_section::check(root, folder, program, report);
+    let mut data = data_section::check(root, folder, program, model.program().is_some(), report);
     let called = if program.is_some() { file } else { &data.spec.source.path };
     let (name, seed) = study_section::check(root, called, report);
     data.spec.seed = Seed::of_study(seed).child("split").0;
@@ -217,6 +254,7 @@ fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -
         stated: stated(root),
         file: file.to_owned(),
         places: data_section::places(root),
+        source: None,
     }
 }
 

@@ -11,15 +11,12 @@ pub(crate) use tensorboard::TensorBoard;
 pub(crate) use webhook::tell as tell_webhook;
 
 use crate::error::Error;
-use crate::progress::Progress;
+use crate::report::progress::Progress;
 use mlflow::TRACKING_URI;
 use wallaby_core::record::{Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::{EpochResult, Trial};
 use wallaby_core::unit::Step;
-
-/// The folder of TensorBoard's files in a run folder.
-pub(crate) const TENSORBOARD: &str = "tensorboard";
 
 /// The server that the environment names, if there is one.
 pub(crate) fn mlflow_server() -> Option<String> {

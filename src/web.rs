@@ -1,147 +1,57 @@
-//! `wallaby ui`: pages for a browser, and an interface for other programs, on this computer.
-//!
-//! Whatever is asked here is answered as a command of this program answers it, so that all ways to a study
-//! mean the same and say the same words. `web/calls.rs` lists the calls; the description for programs follows from it.
+//! The dashboard and the REST API, for `wallaby ui` and for nodes. Handlers deserialise, call the
+//! service and serialise; `web/routes.rs` lists them.
 
-mod answers;
-mod call;
-mod calls;
 mod changes;
 mod cluster;
-mod field;
 mod files;
 mod guard;
-mod memory;
 mod openapi;
 mod pages;
 mod problem;
+mod reply;
+mod rest;
+mod routes;
 mod tls;
-mod written;
 
-pub(crate) use answers::CLUSTER;
-pub(crate) use guard::new_token;
-
+use crate::api::requests::ListRequest;
 use crate::cluster::Client;
 use crate::error::Error;
-use crate::open_run::OpenRun;
-use crate::progress::Progress;
+use crate::service::Service;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
-use changes::{LastLook, Listeners};
+use changes::Streams;
 use guard::Guard;
-use memory::Memory;
 use problem::Problem;
+use rest::Limits;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tower_http::compression::CompressionLayer;
-use wallaby_core::record::Entry;
+use wallaby_train::Registry;
 
-/// A cluster whose studies are served.
-#[derive(Clone)]
+/// What a node serves.
 pub(crate) struct Served {
-    pub(crate) client: Arc<Client>,
-    /// What tells commands which cluster it is.
-    pub(crate) variables: Vec<(&'static str, String)>,
-    /// Signs what logs somebody in at another node.
+    pub(crate) client: Client,
+    /// Signs the sessions with which a page fails over to another node.
     pub(crate) session_key: [u8; 32],
-    /// Whether programs of users can read nothing of the node.
-    pub(crate) keeps_programs_apart: bool,
+    /// Whether user code runs under accounts that can read nothing of the node.
+    pub(crate) isolates_programs: bool,
 }
 
-/// What is served.
-#[derive(Clone)]
+/// The state that requests share. Each request also carries a [`Service`] for its caller.
+#[derive(Clone, Default)]
 struct Site {
-    /// The folder of the runs; that of a node has none, only what was uploaded.
-    runs: Arc<PathBuf>,
-    cluster: Option<Served>,
-    /// Whether this is a node, which others use too: its files are not theirs.
-    is_node: bool,
-    listeners: Listeners,
-    last_look: LastLook,
-    memory: Memory,
-    /// So many commands may run at once.
-    permits: Arc<Semaphore>,
-    /// So many archives may be made or sent at once.
-    archives: Arc<Semaphore>,
-}
-
-const COMMANDS_MAX: usize = 8;
-
-const ARCHIVES_MAX: usize = 4;
-
-impl Site {
-    fn new(runs: PathBuf, cluster: Option<Served>, is_node: bool) -> Self {
-        Self {
-            runs: Arc::new(runs),
-            cluster,
-            is_node,
-            listeners: Listeners::default(),
-            last_look: LastLook::default(),
-            memory: Memory::default(),
-            permits: Arc::new(Semaphore::new(COMMANDS_MAX)),
-            archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
-        }
-    }
-
-    /// The study that an address names: a run here, or one of the cluster. If both have the name,
-    /// `cluster:NAME` is the latter.
-    fn study(&self, name: &str) -> Result<Named, Problem> {
-        let (given, is_plain) = match name.strip_prefix("cluster:") {
-            Some(name) => (name, false),
-            None => (name, true),
-        };
-        let is_usable = !given.is_empty() && !given.starts_with(['.', '-']);
-        if is_usable && !given.contains(['/', '\\', '\0']) {
-            let folder = self.runs.join(given);
-            if is_plain && !self.is_node && folder.join("run.json").is_file() {
-                return Ok(Named::run(&folder));
-            }
-            if self.cluster.is_some() {
-                return Ok(Named { text: given.to_owned(), is_remote: true });
-            }
-        }
-        Err(Problem::not_found(format!("{} has no run {name:?}", self.runs.display())))
-    }
-
-    /// Refuses a study of the cluster that is not there.
-    async fn find(&self, study: &Named) -> Result<(), Problem> {
-        if let Some(cluster) = self.cluster.as_ref().filter(|_| study.is_remote) {
-            let found = cluster.client.study(&study.text).await;
-            found.map_err(|error| Problem::of_error(&error.into()))?;
-        }
-        Ok(())
-    }
-}
-
-/// A study as commands call it.
-#[derive(Clone)]
-struct Named {
-    /// Its run folder, or its name in the cluster.
-    text: String,
-    is_remote: bool,
-}
-
-impl Named {
-    fn run(folder: &Path) -> Self {
-        Self { text: folder.display().to_string(), is_remote: false }
-    }
-
-    fn key(&self) -> String {
-        format!("{} {}", self.is_remote, self.text)
-    }
+    streams: Streams,
+    limits: Limits,
+    isolates_programs: bool,
 }
 
 /// A server that answers until this process ends.
 pub(crate) struct Server {
     guard: Guard,
-    listeners: Listeners,
-    memory: Memory,
-    runs: Arc<PathBuf>,
+    streams: Streams,
     /// Whether a browser was started.
     has_browser: bool,
 }
@@ -152,18 +62,23 @@ impl Server {
     ///
     /// # Errors
     /// The port is taken.
-    pub(crate) fn start(runs: &Path, cluster: Option<Served>, port: u16) -> Result<Self, Error> {
+    pub(crate) fn start(
+        runs: &Path,
+        cluster: Option<Client>,
+        port: u16,
+        registry: &Registry,
+    ) -> Result<Self, Error> {
         let refused = |error: std::io::Error| {
             Error::Usage(format!("--port {port}: {error}, expected a free port, or 0 for any"))
         };
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(refused)?;
         let port = listener.local_addr().map_err(refused)?.port();
-        let guard = Guard::own(port).map_err(|error| Error::Unexpected(error.to_string()))?;
         let runs = std::path::absolute(runs).map_err(|source| Error::file(runs, source))?;
-        let site = Site::new(runs, cluster, false);
-        let Site { listeners, memory, runs, .. } = site.clone();
+        let (guard, site) =
+            (Guard::own(port, Service::new(Some(runs), cluster, registry))?, Site::default());
+        let streams = site.streams.clone();
         serve(listener, None, site, guard.clone())?;
-        Ok(Self { guard, listeners, memory, runs, has_browser: false })
+        Ok(Self { guard, streams, has_browser: false })
     }
 
     /// The address of the list of all runs, or of the page of one; who has it may do everything.
@@ -187,15 +102,9 @@ impl Server {
         }
     }
 
-    /// What is to hear of a run with which this process goes on.
-    pub(crate) fn listener(&self, run: &OpenRun, entries: Vec<Entry>) -> Box<dyn Progress> {
-        let name = run.folder.path().file_name().unwrap_or_default();
-        Box::new(self.memory.feed(&self.runs.join(name), run.study.clone(), entries))
-    }
-
     /// Tells all pages that it ends, and lets them read the last state.
     pub(crate) fn finish(self) {
-        self.listeners.dismiss(self.has_browser);
+        self.streams.end(self.has_browser);
     }
 }
 
@@ -225,14 +134,20 @@ impl Pages {
     ///
     /// # Errors
     /// No threads, no folder.
-    pub(crate) fn serve(self, cluster: Served, folder: &Path) -> Result<(), Error> {
+    pub(crate) fn serve(
+        self,
+        served: Served,
+        folder: &Path,
+        registry: &Registry,
+    ) -> Result<(), Error> {
         let folder = std::path::absolute(folder).map_err(|source| Error::file(folder, source))?;
         let files = folder.join(files::FOLDER);
         std::fs::create_dir_all(&files).map_err(|source| Error::file(&files, source))?;
         let address = self.listener.local_addr();
         let port = address.map_err(|error| Error::Unexpected(error.to_string()))?.port();
-        let guard = Guard::of_users(port, self.encrypts.is_some(), &cluster);
-        let site = Site::new(folder, Some(cluster), true);
+        let service = Service::of_node(folder, served.client.clone(), registry);
+        let site = Site { isolates_programs: served.isolates_programs, ..Site::default() };
+        let guard = Guard::of_users(port, self.encrypts.is_some(), served, service);
         serve(self.listener, self.encrypts, site, guard)
     }
 }
@@ -246,14 +161,17 @@ fn serve(
 ) -> Result<(), Error> {
     let unexpected = |error: std::io::Error| Error::Unexpected(error.to_string());
     listener.set_nonblocking(true).map_err(unexpected)?;
-    let early = site.clone();
+    let service = guard.service.clone();
+    // Loads what the first page will ask for. An error recurs then.
+    std::thread::spawn(move || {
+        service.list(&ListRequest::default()).map(|(all, _)| service.prefetch(&all))
+    });
     let app = router(site).layer(from_fn_with_state(guard, guard::check));
     let app = app.layer(CompressionLayer::new());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(1).enable_all().build().map_err(unexpected)?;
     std::thread::spawn(move || {
         runtime.block_on(async {
-            tokio::task::spawn_blocking(move || answers::look_ahead(&early));
             let listener = tokio::net::TcpListener::from_std(listener)?;
             match encrypts {
                 Some(acceptor) => axum::serve(tls::Encrypted::on(listener, acceptor)?, app).await,
@@ -265,11 +183,11 @@ fn serve(
 }
 
 fn router(site: Site) -> Router {
-    let calls = calls::router().merge(changes::router()).merge(files::router());
+    let calls = routes::api().into_router().merge(changes::router()).merge(files::router());
     pages::router()
         .merge(cluster::router())
         .nest("/api/v1", calls)
-        .fallback(|| async { Problem::not_found("there is nothing at this address".to_owned()) })
+        .fallback(|| async { Problem::no_endpoint() })
         .method_not_allowed_fallback(|| async {
             let words = "this URL does not accept this method".to_owned();
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, words)

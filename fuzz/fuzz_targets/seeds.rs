@@ -70,8 +70,14 @@ fn creation(sampler: SamplerKind) -> Creation {
     spec.models.0 = vec![[("dropout".to_owned(), Value::Float(0.5))].into()];
     spec.order = Order::Free;
     let (partitions, validation) = (vec![blob("0"), blob("1")], blob("validation"));
-    let manifest =
-        Manifest { partitions, validation, test: None, problem: "{}".to_owned(), code: None };
+    let manifest = Manifest {
+        partitions,
+        validation,
+        test: None,
+        problem: "{}".to_owned(),
+        code: None,
+        shards: None,
+    };
     Creation {
         spec,
         manifest,

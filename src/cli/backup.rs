@@ -1,18 +1,20 @@
 //! Commands for when a cluster may be lost, or is: `wallaby backup`, `restore` and `recover`.
 
-use super::{Outcome, report, show};
-use crate::cluster::backup::{Told, back_up};
+use super::{Outcome, acknowledge, connect, report, show};
+use crate::api::requests::BackupRequest;
+use crate::cluster::backup::Told;
+use crate::cluster::client::forget_cluster;
 use crate::cluster::config::{NodeConfig, Settings};
-use crate::cluster::{Client, ClusterArgs, ClusterError, backup, block_on};
-use crate::description::bytes_text;
+use crate::cluster::{Client, ClusterArgs, ClusterError, backup};
 use crate::error::{Code, Error};
-use crate::moment;
+use crate::format::moment;
 use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::{MemberInfo, NodeState, Role};
 use wallaby_actors::cluster::node::refounding::{Founder, Refounding, RefoundingError};
 use wallaby_links::secret::Secret;
+use wallaby_train::Registry;
 
 /// How long a leader may take to show that there is one.
 const LEADER: Duration = Duration::from_secs(3);
@@ -30,26 +32,14 @@ pub(super) struct BackupArgs {
     /// The backup file to create
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Include the checkpoints of unfinished trials; otherwise they restart from scratch
-    #[arg(long)]
-    checkpoints: bool,
+    #[command(flatten)]
+    request: BackupRequest,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
 
-pub(super) fn backup(args: &BackupArgs) -> Outcome {
-    let client = args.cluster.client()?;
-    let written = block_on(back_up(&client, &args.file, args.checkpoints))?;
-    let (file, size) = (args.file.display(), bytes_text(written.bytes));
-    show(&format!("{file}: {} studies and {} blobs, {size}\n", written.studies, written.blobs));
-    if written.missing > 0 {
-        report(&format!(
-            "{} blobs were on no node when their turn came: checkpoints that newer ones have \
-             replaced, or data of nodes that are away",
-            written.missing
-        ));
-    }
-    Ok(Code::Done)
+pub(super) fn backup(args: &BackupArgs, registry: &Registry) -> Outcome {
+    acknowledge(&connect(&args.cluster, registry)?.back_up(&args.file, &args.request)?)
 }
 
 /// Which node a command is about.
@@ -95,6 +85,7 @@ pub(super) struct RestoreArgs {
 pub(super) fn restore(args: &RestoreArgs) -> Outcome {
     let node = args.node.read()?;
     let restored = on_threads(backup::restore(&args.file, founder(&node)))?;
+    forget_cluster(&node.0.cluster.secret_file);
     let (data, at) = (node.0.data.display(), moment::iso(restored.at));
     show(&format!(
         "{data} has {} studies and {} blobs, as they were at {at}\n",
@@ -156,9 +147,10 @@ pub(super) fn recover(args: &RecoverArgs) -> Outcome {
     let newest = moment::iso(told.newest);
     show(&format!("{name} has {studies} studies, and its newest record is of {newest}\n"));
     if args.lose_newest_records {
+        forget_cluster(&node.0.cluster.secret_file);
         show(&format!("{name} is the only voter now; start it, and the other nodes join it\n"));
     } else {
-        report("nothing is changed yet; the same with --lose-newest-records does it");
+        report("nothing is changed yet; add --lose-newest-records to do it");
     }
     Ok(Code::Done)
 }

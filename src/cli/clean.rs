@@ -1,11 +1,11 @@
 //! `wallaby clean`.
 
 use super::{Outcome, report, show};
-use crate::clean::{Extent, Plan, Stays};
-use crate::description::bytes_text;
 use crate::error::{Code, Error};
-use crate::overview::runs_in;
-use crate::run_folder::{FolderError, RunFolder};
+use crate::format::text::bytes_text;
+use crate::run::clean::{Extent, Plan, Stays};
+use crate::run::folder::{FolderError, RunFolder};
+use crate::run::overview::runs_in;
 use clap::Args;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -154,6 +154,6 @@ fn conclude(lines: &[Line], done: bool) {
     let bytes: u64 = lines.iter().map(|line| line.bytes).sum();
     show(&format!("{} in all\n", bytes_text(bytes)));
     if !done && bytes > 0 {
-        report("nothing is removed yet; the same with --yes does it");
+        report("nothing is removed yet; add --yes to do it");
     }
 }

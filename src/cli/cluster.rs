@@ -1,8 +1,9 @@
 //! `wallaby cluster init`.
 
 use super::{Outcome, show};
-use crate::cluster::{ClusterArgs, ClusterError, create};
+use crate::cluster::{ClusterArgs, ClusterError};
 use crate::error::Code;
+use crate::node::create;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 

@@ -1,14 +1,15 @@
 //! How a run that has come to rest is presented, and the exit code it gives. Writes no files.
 
 use super::{Manner, Outcome, report, show, width};
-use crate::best_model::kept_test;
 use crate::error::{Code, Error};
-use crate::open_run::OpenRun;
-use crate::progress::{duration, event_now, number, pause_words, problem_lines};
-use crate::ranking::{self, without_best};
-use crate::results;
-use crate::run_folder::{RunFolder, resume_command};
-use wallaby_core::record::{Conclusion, End, Pause};
+use crate::format::text::{duration, number, pause_words};
+use crate::report::progress::{event_now, problem_lines};
+use crate::report::ranking::{self, without_best};
+use crate::run::best_model::kept_test;
+use crate::run::folder::{RunFolder, resume_command};
+use crate::run::open::OpenRun;
+use crate::run::results;
+use wallaby_core::record::{Conclusion, Creation, End, Pause};
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::unit::Failure;
 
@@ -73,12 +74,32 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
         None => without_best(study),
     };
     let path = folder.path().display();
-    let front = front(study, folder);
+    let front = selection(study).unwrap_or_default() + &front(study, folder);
     let model = if study.best().is_some() { "best/, " } else { "" };
     format!(
         "{best}; {} units in {took}\n{front}results in {path}: {model}report.html, trials.csv, metrics.csv\n",
         study.commits
     )
+}
+
+/// Warns that the best of several validation scores overstates the model, unless there are test rows.
+fn selection(study: &Study) -> Option<String> {
+    let (Creation { spec, manifest, .. }, (_, best)) = (&study.creation, study.best()?);
+    let scores: usize = study.trials.iter().map(|trial| trial.results.len()).sum();
+    let (metric, rows) = (&spec.objective.metric, manifest.validation.rows);
+    if spec.program.is_some() || manifest.test.is_some() || scores < 2 || rows == 0 {
+        return None;
+    }
+    // Agresti and Coull's, which does not vanish when every row is right.
+    let error = (metric == "accuracy").then(|| {
+        let share = (best.value * rows as f64 + 2.0) / (rows as f64 + 4.0);
+        format!(", standard error {:.4}", (share * (1.0 - share) / (rows as f64 + 4.0)).sqrt())
+    });
+    Some(format!(
+        "a selection score: the best of {scores} on {rows} validation rows{}\n\
+         it is optimistic; data.test holds out rows for an unbiased score\n",
+        error.unwrap_or_default()
+    ))
 }
 
 /// With four decimals, unless nobody could read that.
@@ -92,9 +113,7 @@ fn front(study: &Study, folder: &RunFolder) -> String {
         return String::new();
     }
     let (count, path) = (study.front().len(), folder.path().display());
-    format!(
-        "trials that no other beats in all objectives: {count}; `wallaby trials {path} --pareto` shows them\n"
-    )
+    format!("trials on the Pareto front: {count}; `wallaby trials {path} --pareto` shows them\n")
 }
 
 fn data_lost(run: &OpenRun, why: &str) -> String {

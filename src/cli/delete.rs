@@ -1,11 +1,11 @@
 //! `wallaby delete STUDY`.
 
-use super::{Outcome, report, show};
-use crate::cluster::{ClusterArgs, block_on};
+use super::{Outcome, acknowledge, connect, report, show};
+use crate::api::requests::StudyRef;
+use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use clap::Args;
-use std::time::{Duration, Instant};
-use wallaby_actors::cluster::api_types::{StudyPhase, WantedPhase};
+use wallaby_train::Registry;
 
 /// Delete a finished study from a cluster; a dry run without --yes
 #[derive(Debug, Args)]
@@ -27,27 +27,15 @@ pub(super) struct DeleteArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn delete(args: &DeleteArgs) -> Outcome {
-    let client = args.cluster.client()?;
-    let name = &args.study;
-    let found = block_on(async { Ok(client.study(name).await?) })?;
+pub(super) fn delete(args: &DeleteArgs, registry: &Registry) -> Outcome {
+    let (service, name) = (connect(&args.cluster, registry)?, &args.study);
     if args.yes {
-        block_on(async {
-            // Cancelled programs have a grace period.
-            let began = Instant::now();
-            while found.wanted == WantedPhase::Cancelled
-                && client.study(name).await?.phase != StudyPhase::Ended
-                && began.elapsed() < Duration::from_secs(60)
-            {
-                tokio::time::sleep(Duration::from_millis(200)).await;
-            }
-            Ok(client.remove(name).await?)
-        })?;
-        show(&format!("{name} is removed\n"));
-        return Ok(Code::Done);
+        return acknowledge(&service.delete(&StudyRef::Cluster(name.clone()))?);
     }
-    let (trials, units) = (found.trials_done, found.units_done);
-    show(&format!("{name}: would remove {trials} trials that took {units} units\n"));
-    report("nothing is removed yet; the same with --yes does it");
+    for found in service.status(Some(name))? {
+        let (trials, units) = (found.trials_done, found.units_done);
+        show(&format!("{name}: would remove {trials} trials that took {units} units\n"));
+    }
+    report("nothing is removed yet; add --yes to do it");
     Ok(Code::Done)
 }

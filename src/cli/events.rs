@@ -1,9 +1,9 @@
 //! `wallaby events`.
 
-use super::{Outcome, report};
-use crate::cluster::{Client, ClusterArgs, block_on};
+use super::{Outcome, connect, report};
+use crate::cluster::ClusterArgs;
 use crate::error::{Code, Error};
-use crate::moment;
+use crate::format::moment;
 use clap::Args;
 use serde_json::json;
 use std::io::{ErrorKind, Write};
@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::EventInfo;
 use wallaby_core::ids::Moment;
+use wallaby_train::Registry;
 
 /// How long one question waits for the next event.
 const WAIT: Duration = Duration::from_secs(5);
@@ -40,41 +41,30 @@ pub(super) struct EventsArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn events(args: &EventsArgs) -> Outcome {
-    let client = args.cluster.client()?;
-    block_on(async {
-        // So that others can be asked when the node that answers first is gone.
-        client.nodes().await?;
-        let mut next = 0;
-        loop {
-            let events = more(&client, next, args.follow).await?;
-            if events.is_empty() && !args.follow {
-                return Ok(Code::Done);
-            }
-            let lines: String = events.iter().map(|event| line(event, args.json)).collect();
-            match std::io::stdout().write_all(lines.as_bytes()) {
-                // Nobody reads any more.
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Code::Done),
-                written => written.map_err(|it| Error::file(Path::new("standard output"), it))?,
-            }
-            next = events.last().map_or(next, |last| last.number + 1);
-        }
-    })
-}
-
-/// The next events. Who follows them stays calm while the cluster is out of reach.
-async fn more(client: &Client, next: u64, follow: bool) -> Result<Vec<EventInfo>, Error> {
-    let mut warned = false;
+pub(super) fn events(args: &EventsArgs, registry: &Registry) -> Outcome {
+    let service = connect(&args.cluster, registry)?;
+    // Learns the other nodes, to ask them if this one fails.
+    service.nodes()?;
+    let (mut next, mut has_warned) = (0, false);
     loop {
-        let wait = if follow { WAIT } else { Duration::ZERO };
-        match client.events(next, wait).await {
-            Err(error) if follow && error.is_outage() => {
-                if !std::mem::replace(&mut warned, true) {
+        let events = match service.events(next, if args.follow { WAIT } else { Duration::ZERO }) {
+            Err(Error::Cluster(error)) if args.follow && error.is_outage() => {
+                if !std::mem::replace(&mut has_warned, true) {
                     report(&error.to_string());
                 }
-                tokio::time::sleep(PAUSE).await;
+                std::thread::sleep(PAUSE);
+                continue;
             }
-            events => return Ok(events?),
+            events => events?,
+        };
+        (next, has_warned) = (events.last().map_or(next, |last| last.number + 1), false);
+        let lines: String = events.iter().map(|event| line(event, args.json)).collect();
+        match std::io::stdout().write_all(lines.as_bytes()) {
+            Ok(()) if args.follow => {}
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+                return Err(Error::file(Path::new("standard output"), error));
+            }
+            _ => return Ok(Code::Done),
         }
     }
 }

@@ -1,13 +1,14 @@
 //! `wallaby fetch STUDY DIR`.
 
-use super::{Outcome, report, show};
-use crate::cluster::{ClusterArgs, Extent, block_on, fetch as fetch_study};
-use crate::description::bytes_text;
+use super::{Outcome, connect, report, show};
+use crate::api::requests::StudyRef;
+use crate::cluster::ClusterArgs;
 use crate::error::Code;
+use crate::format::text::bytes_text;
+use crate::service::Extent;
 use clap::Args;
 use serde_json::json;
 use std::path::PathBuf;
-use std::sync::Arc;
 use wallaby_train::Registry;
 
 /// Download a cluster study into a run folder
@@ -40,10 +41,9 @@ pub(super) struct FetchArgs {
 }
 
 pub(super) fn fetch(args: &FetchArgs, registry: &Registry) -> Outcome {
-    let client = Arc::new(args.cluster.client()?);
     let extent = Extent { data: !args.no_data, computed: !args.stored };
-    let fetching = fetch_study(&client, &args.study, &args.dir, extent, registry, report);
-    let fetched = block_on(fetching)?;
+    let study = StudyRef::Cluster(args.study.clone());
+    let fetched = connect(&args.cluster, registry)?.fetch(&study, &args.dir, extent)?;
     let dir = args.dir.display();
     if args.json {
         let told = json!({"study": args.study, "run": dir.to_string(), "records": fetched.records,
@@ -53,7 +53,7 @@ pub(super) fn fetch(args: &FetchArgs, registry: &Registry) -> Outcome {
         let (records, bytes) = (fetched.records, bytes_text(fetched.bytes));
         show(&format!("{} in {dir}: {records} records, {bytes}\n", args.study));
         if !fetched.ended {
-            report("the study has not ended: the same command brings the rest later");
+            report("the study has not ended: repeat the command to fetch the rest");
         }
     }
     Ok(Code::Done)

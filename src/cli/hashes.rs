@@ -1,11 +1,11 @@
 //! `wallaby hashes RUN`.
 
-use super::{Outcome, RunPath, look_at_run, show};
+use super::{Outcome, RunPath, show};
+use crate::api::responses::TrialHash;
 use crate::error::Code;
-use crate::json;
-use crate::printed::TrialHash;
+use crate::format::json;
 use clap::Args;
-use wallaby_core::trial::Trial;
+use wallaby_train::Registry;
 
 /// Show the hash of each trial's final state, to compare runs
 #[derive(Debug, Args)]
@@ -23,19 +23,12 @@ pub(super) struct HashesArgs {
     json: bool,
 }
 
-pub(super) fn hashes(args: &HashesArgs) -> Outcome {
-    let recorded = look_at_run(&args.path)?;
-    if args.json {
-        let line = |trial: &Trial| {
-            let state = trial.last_state.map(|state| state.to_string());
-            TrialHash { trial: trial.id.0, epochs: trial.results.len(), state }
-        };
-        show(&json::text(recorded.study.trials.iter().map(line).collect::<Vec<_>>()));
-        return Ok(Code::Done);
-    }
-    for trial in &recorded.study.trials {
-        let state = trial.last_state.map_or_else(|| "-".to_owned(), |state| state.to_string());
-        show(&format!("{} {} {state}\n", trial.id.0, trial.results.len()));
-    }
+pub(super) fn hashes(args: &HashesArgs, registry: &Registry) -> Outcome {
+    let (service, study) = args.path.open(registry)?;
+    let hashes = service.hashes(&study)?;
+    let line = |it: &TrialHash| {
+        format!("{} {} {}\n", it.trial, it.epochs, it.state.as_deref().unwrap_or("-"))
+    };
+    show(&if args.json { json::text(&hashes) } else { hashes.iter().map(line).collect() });
     Ok(Code::Done)
 }

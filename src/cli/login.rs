@@ -38,7 +38,7 @@ const PORTS_MAX: usize = 64;
 pub(super) fn login(args: &LoginArgs) -> Outcome {
     let address = args.address.trim_end_matches('/');
     if !address.starts_with("http://") && !address.starts_with("https://") {
-        let expected = "expected the address of the pages of a node, such as http://10.0.0.1:7780";
+        let expected = "expected the URL of a node's dashboard, such as http://10.0.0.1:7780";
         return Err(Error::Usage(format!("{address:?}: {expected}")));
     }
     let file = file()?;
@@ -48,7 +48,7 @@ pub(super) fn login(args: &LoginArgs) -> Outcome {
     login.write(&trial)?;
     let config = ClusterConfig { secret_file: trial.clone(), seeds: login.addresses.clone() };
     let nodes = Client::new(config).map_err(Error::from);
-    let nodes = nodes.and_then(|client| block_on(async { Ok(client.nodes().await?) }));
+    let nodes = nodes.and_then(|client| Ok(block_on(client.nodes())?));
     forget(&trial)?;
     let nodes = nodes?;
     let sign = Sign::of(address, &login.token)?;
@@ -59,9 +59,9 @@ pub(super) fn login(args: &LoginArgs) -> Outcome {
     }
     login.write(&file)?;
     let nodes = nodes.len();
-    show(&format!("{address}: a cluster of {nodes} nodes, which commands mean from now on\n"));
+    show(&format!("{address}: a cluster of {nodes} nodes, which commands now use by default\n"));
     if login.addresses.len() == 1 && nodes > 1 {
-        report("no other node shows pages at an address that can be reached from here");
+        report("no other node's dashboard is reachable from here");
     }
     Ok(Code::Done)
 }
@@ -98,7 +98,7 @@ fn addresses(web: &str) -> Vec<String> {
 }
 
 pub(super) fn logout(_: &LogoutArgs) -> Outcome {
-    let words = if forget(&file()?)? { "the token is forgotten\n" } else { "there is no login\n" };
+    let words = if forget(&file()?)? { "logged out\n" } else { "there is no login\n" };
     show(words);
     Ok(Code::Done)
 }

@@ -1,21 +1,15 @@
 //! `wallaby members`: who belongs to a cluster and who votes, and how to change that.
 
-use super::{Outcome, report, show};
-use crate::cluster::{Client, ClusterArgs, block_on};
-use crate::error::{Code, Error};
-use crate::json;
-use crate::moment;
-use crate::table::aligned;
+use super::{Outcome, connect, show};
+use crate::cluster::ClusterArgs;
+use crate::error::Code;
+use crate::format::table::aligned;
+use crate::format::{json, moment};
+use crate::service::{MemberChange, voters};
 use clap::{Args, Subcommand};
-use std::time::{Duration, Instant};
-use wallaby_actors::cluster::api_types::{MemberInfo, MembersInfo, NodeState, Role};
+use wallaby_actors::cluster::api_types::{MemberInfo, MembersInfo, NodeState};
 use wallaby_core::ids::Moment;
-
-/// How long a command waits until what it asked for is so.
-const DONE: Duration = Duration::from_secs(60);
-
-/// How often it looks.
-const LOOK: Duration = Duration::from_millis(200);
+use wallaby_train::Registry;
 
 /// Show or change a cluster's members and voters
 #[derive(Debug, Args)]
@@ -75,68 +69,22 @@ struct Node {
     cluster: ClusterArgs,
 }
 
-pub(super) fn members(args: &MembersArgs) -> Outcome {
-    match &args.action {
-        None => {
-            let client = args.cluster.client()?;
-            let members = block_on(async { Ok(client.members().await?) })?;
-            show(&if args.json { json::text(&members) } else { table(&members) });
-        }
-        Some(Action::Target { voters, cluster }) => {
-            let client = cluster.client()?;
-            block_on(async {
-                client.set_voters(*voters).await?;
-                wait(&client, |now| voting(now).count() == *voters as usize).await
-            })?;
-        }
-        Some(Action::Promote(it)) => {
-            change(it, "promote", |now| votes(now, &it.node) == Some(true))?
-        }
-        Some(Action::Demote(it)) => change(it, "demote", |now| votes(now, &it.node) != Some(true))?,
-        Some(Action::Remove(it)) => change(it, "remove", |now| votes(now, &it.node).is_none())?,
-    }
+pub(super) fn members(args: &MembersArgs, registry: &Registry) -> Outcome {
+    let (cluster, change) = match &args.action {
+        None => (&args.cluster, None),
+        Some(Action::Target { voters, cluster }) => (cluster, Some(MemberChange::Voters(*voters))),
+        Some(Action::Promote(it)) => (&it.cluster, Some(MemberChange::Promote(&it.node))),
+        Some(Action::Demote(it)) => (&it.cluster, Some(MemberChange::Demote(&it.node))),
+        Some(Action::Remove(it)) => (&it.cluster, Some(MemberChange::Remove(&it.node))),
+    };
+    let service = connect(cluster, registry)?;
+    let members = change.map_or_else(|| service.members(), |it| service.change_members(it))?;
+    show(&if args.json { json::text(&members) } else { table(&members) });
     Ok(Code::Done)
 }
 
-fn change(node: &Node, command: &str, done: impl Fn(&MembersInfo) -> bool) -> Result<(), Error> {
-    let client = node.cluster.client()?;
-    block_on(async {
-        client.change_member(&node.node, command).await?;
-        wait(&client, done).await
-    })
-}
-
-/// Waits until the change has taken place, and shows the members. It is recorded already: what takes
-/// longer happens as soon as it can.
-async fn wait(client: &Client, done: impl Fn(&MembersInfo) -> bool) -> Result<(), Error> {
-    let began = Instant::now();
-    loop {
-        let members = client.members().await?;
-        let is_done = done(&members);
-        if is_done || began.elapsed() > DONE {
-            show(&table(&members));
-            if !is_done {
-                report("recorded, and done as soon as enough nodes are there and have caught up");
-            }
-            return Ok(());
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
-fn voting(now: &MembersInfo) -> impl Iterator<Item = &MemberInfo> {
-    now.members.iter().filter(|member| matches!(member.role, Role::Leader | Role::Voter))
-}
-
-/// Whether a node votes; `None` if it does not belong to the cluster.
-fn votes(now: &MembersInfo, node: &str) -> Option<bool> {
-    let is_it = |member: &&MemberInfo| member.name == node || member.id.to_string() == node;
-    let found = now.members.iter().find(is_it)?;
-    Some(voting(now).any(|member| member.id == found.id))
-}
-
 fn table(now: &MembersInfo) -> String {
-    let head = ["node", "number", "role", "state", "here since", "behind", "last heard"];
+    let head = ["node", "number", "role", "state", "joined", "behind", "last heard"];
     let row = |member: &MemberInfo| {
         let text = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
         vec![
@@ -155,15 +103,15 @@ fn table(now: &MembersInfo) -> String {
     };
     let head = head.map(str::to_owned).to_vec();
     let rows: Vec<_> = std::iter::once(head).chain(now.members.iter().map(row)).collect();
-    let there = voting(now).filter(|it| it.state != NodeState::Left).count();
-    let (voters, wanted) = (voting(now).count(), now.voters);
+    let there = voters(now).filter(|it| it.state != NodeState::Left).count();
+    let (voters, wanted) = (voters(now).count(), now.voters);
     let more = match voters < wanted as usize {
-        true => format!("; {wanted} are wanted, as soon as more nodes are there"),
+        true => format!("; the target is {wanted}, once more nodes join"),
         false => String::new(),
     };
     let needed = voters / 2 + 1;
     format!(
-        "{}cluster {}: {there} of {voters} voters are there, {needed} are needed{more}\n",
+        "{}cluster {}: {there} of {voters} voters are online, quorum is {needed}{more}\n",
         aligned(&rows),
         now.cluster
     )

@@ -1,15 +1,13 @@
 //! `wallaby models [FAMILY]`.
 
 use super::{Outcome, show};
-use crate::description::domain_text;
-use crate::error::{Code, Error};
-use crate::study_file::nearest;
-use crate::table::aligned;
-use crate::{json, printed};
+use crate::api::responses::Parameter;
+use crate::error::Code;
+use crate::format::json;
+use crate::format::table::aligned;
+use crate::service::Service;
 use clap::Args;
-use std::sync::Arc;
-use wallaby_core::parameter::Parameter;
-use wallaby_train::{Family, Registry};
+use wallaby_train::Registry;
 
 /// List the model families, or the hyperparameters of one
 #[derive(Debug, Args)]
@@ -31,48 +29,20 @@ pub(super) struct ModelsArgs {
 }
 
 pub(super) fn models(args: &ModelsArgs, registry: &Registry) -> Outcome {
-    let Some(name) = &args.family else {
-        let rows = registry.families().map(|it| vec![it.name().to_owned(), it.about().to_owned()]);
-        show(&match args.json {
-            true => in_json(registry.families()),
-            false => aligned(&rows.collect::<Vec<_>>()),
-        });
-        return Ok(Code::Done);
+    let models = Service::new(None, None, registry).models(args.family.as_deref())?;
+    let parameter = |it: Parameter| vec![it.name, it.default, it.searched, it.meaning];
+    let head = ["parameter", "default", "searched", "meaning"].map(str::to_owned).to_vec();
+    let rows: Vec<_> = match args.family {
+        _ if args.json => {
+            show(&json::text(models));
+            return Ok(Code::Done);
+        }
+        Some(_) => [head]
+            .into_iter()
+            .chain(models.into_iter().flat_map(|it| it.parameters).map(parameter))
+            .collect(),
+        None => models.into_iter().map(|it| vec![it.family, it.about]).collect(),
     };
-    let Some(family) = registry.get(name) else {
-        let names = registry.names();
-        let hint = nearest(name, names.iter().copied());
-        let hint = hint.map_or(String::new(), |near| format!("; did you mean {near:?}?"));
-        let names = names.join(", ");
-        return Err(Error::Usage(format!("{name:?}: expected one of {names}{hint}")));
-    };
-    if args.json {
-        show(&in_json(std::iter::once(family)));
-        return Ok(Code::Done);
-    }
-    let head = ["parameter", "default", "searched", "meaning"].map(str::to_owned);
-    let parameters = family.parameters();
-    let rows = std::iter::once(head).chain(parameters.iter().map(cells));
-    show(&aligned(&rows.map(Vec::from).collect::<Vec<_>>()));
+    show(&aligned(&rows));
     Ok(Code::Done)
-}
-
-/// Name, default, range and meaning.
-fn cells(parameter: &Parameter) -> [String; 4] {
-    let searched = parameter.search.as_ref().map_or(String::new(), domain_text);
-    let meaning = parameter.help.trim_end_matches('.').to_owned();
-    [parameter.name.to_owned(), parameter.default.to_string(), searched, meaning]
-}
-
-fn in_json<'a>(families: impl Iterator<Item = &'a Arc<dyn Family>>) -> String {
-    let parameter = |parameter: &Parameter| {
-        let [name, default, searched, meaning] = cells(parameter);
-        printed::Parameter { name, default, searched, meaning }
-    };
-    let family = |family: &Arc<dyn Family>| printed::Model {
-        family: family.name().to_owned(),
-        about: family.about().to_owned(),
-        parameters: family.parameters().iter().map(parameter).collect(),
-    };
-    json::text(families.map(family).collect::<Vec<_>>())
 }

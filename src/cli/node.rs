@@ -2,7 +2,7 @@
 
 use super::{Outcome, show};
 use crate::cluster::config::{NodeConfig, Settings};
-use crate::cluster::serve;
+use crate::node::serve;
 use clap::Args;
 use std::path::PathBuf;
 use wallaby_train::Registry;

@@ -1,13 +1,14 @@
 //! `wallaby nodes`.
 
-use super::{Outcome, show};
-use crate::cluster::{ClusterArgs, LEADERLESS, block_on};
-use crate::description::bytes_text;
+use super::{Outcome, connect, show};
+use crate::cluster::{ClusterArgs, LEADERLESS};
 use crate::error::Code;
-use crate::json;
-use crate::table::aligned;
+use crate::format::json;
+use crate::format::table::aligned;
+use crate::format::text::bytes_text;
 use clap::Args;
 use wallaby_actors::cluster::api_types::{NodeInfo, Role};
+use wallaby_train::Registry;
 
 /// List a cluster's nodes
 #[derive(Debug, Args)]
@@ -26,9 +27,8 @@ pub(super) struct NodesArgs {
     json: bool,
 }
 
-pub(super) fn nodes(args: &NodesArgs) -> Outcome {
-    let client = args.cluster.client()?;
-    let nodes = block_on(async { Ok(client.nodes().await?) })?;
+pub(super) fn nodes(args: &NodesArgs, registry: &Registry) -> Outcome {
+    let nodes = connect(&args.cluster, registry)?.nodes()?;
     show(&if args.json { json::text(&nodes) } else { table(&nodes) });
     Ok(Code::Done)
 }

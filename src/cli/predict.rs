@@ -1,21 +1,21 @@
 //! `wallaby predict RUN`.
 
-use super::{Outcome, RunPath, read_run, report, show_bytes};
+use super::{Outcome, RunPath, report, show_bytes};
 use crate::error::{Code, Error};
-use crate::predict::{Input, predict as answers_for, rows_for};
-use crate::sheet::Formulas;
-use crate::whole_file::write_out;
+use crate::format::sheet::Formulas;
+use crate::run::predict::Input;
+use crate::system::whole_file::write_out;
 use clap::Args;
 use std::path::{Path, PathBuf};
-use wallaby_data::{ColumnRef, Source, Stated, delimiter_named, is_date_form};
+use wallaby_data::{Source, Stated, delimiter_named, is_date_form};
 use wallaby_train::Registry;
 
 /// Predict on new data with a run's best model
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:
-  wallaby predict runs/digits-1 --data new.csv > answers.csv
-  wallaby predict runs/sales-1 --data new.parquet --keep id --out answers.csv
+  wallaby predict runs/digits-1 --data new.csv > predictions.csv
+  wallaby predict runs/sales-1 --data new.parquet --keep id --out predictions.csv
   zcat new.csv.gz | wallaby predict runs/digits-1 --data -
 
 The input needs the columns of the study's data; the target is optional. The output is CSV, with \
@@ -92,18 +92,17 @@ impl PredictArgs {
 
 pub(super) fn predict(args: &PredictArgs, registry: &Registry) -> Outcome {
     refuse_the_rows_themselves(args)?;
-    let recorded = read_run(&args.path)?;
+    let (service, study) = args.path.open(registry)?;
     if let Some(path) = &args.rows {
-        write_out(path, &rows_for(&recorded, registry, &args.input(), report)?)?;
+        write_out(path, &service.preprocess(&study, args.input())?)?;
         return Ok(Code::Done);
     }
-    let keep: Vec<ColumnRef> = args.keep.iter().map(|name| ColumnRef::from(&**name)).collect();
-    let answers = answers_for(&recorded, registry, &args.input(), &keep, report)?;
+    let answers = service.predict(&study, args.input(), &args.keep)?;
     match &args.out {
         None => show_bytes(&answers.to_csv(args.formulas)),
         Some(path) => {
             write_out(path, &answers.to_csv(args.formulas))?;
-            report(&format!("{} rows answered in {}", answers.rows(), path.display()));
+            report(&format!("{} predictions written to {}", answers.rows(), path.display()));
         }
     }
     Ok(Code::Done)

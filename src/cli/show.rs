@@ -1,11 +1,10 @@
 //! `wallaby show RUN`.
 
-use super::{Outcome, RunPath, look_at_run, show as print};
-use crate::description::Description;
-use crate::error::{Code, Error};
-use crate::json;
-use crate::recorded::Recorded;
+use super::{Outcome, RunPath, show as print};
+use crate::error::Code;
+use crate::format::json;
 use clap::Args;
+use wallaby_train::Registry;
 
 /// Summarise a run: study, state, data, best result, timings and disk usage
 #[derive(Debug, Args)]
@@ -13,7 +12,7 @@ use clap::Args;
 Example:
   wallaby show runs/digits-1
   wallaby show runs/digits-1 --json | jq .importance")]
-pub(crate) struct ShowArgs {
+pub(super) struct ShowArgs {
     #[command(flatten)]
     path: RunPath,
     /// Print a JSON object: run, study, state, trials, data, best, importance, sizes and more
@@ -21,12 +20,8 @@ pub(crate) struct ShowArgs {
     json: bool,
 }
 
-pub(super) fn show(args: &ShowArgs) -> Outcome {
-    print(&text(args, &look_at_run(&args.path)?)?);
+pub(super) fn show(args: &ShowArgs, registry: &Registry) -> Outcome {
+    let (service, study) = args.path.open(registry)?;
+    print(&if args.json { json::text(service.show(&study)?) } else { service.summary(&study)? });
     Ok(Code::Done)
-}
-
-pub(super) fn text(args: &ShowArgs, recorded: &Recorded) -> Result<String, Error> {
-    let description = Description::of(recorded)?;
-    Ok(if args.json { json::text(description.printed()) } else { description.text() })
 }

@@ -1,17 +1,18 @@
 //! `wallaby status [STUDY]`.
 
-use super::{Outcome, show};
-use crate::cluster::{Client, ClusterArgs, LEADERLESS, block_on};
-use crate::description::bytes_text;
-use crate::error::{Code, Error};
-use crate::json;
-use crate::moment;
-use crate::printed::Running;
-use crate::progress::{failure_lines, number};
-use crate::table::aligned;
+use super::{Outcome, connect, show};
+use crate::api::responses::Running;
+use crate::cluster::{ClusterArgs, LEADERLESS};
+use crate::error::Code;
+use crate::format::table::aligned;
+use crate::format::text::{bytes_text, number};
+use crate::format::{json, moment};
+use crate::report::progress::failure_lines;
+use crate::service::idle_slots;
 use clap::Args;
 use wallaby_actors::cluster::api_types::{RunningInfo, StudyInfo, StudyPhase, WantedPhase};
 use wallaby_core::ids::Moment;
+use wallaby_train::Registry;
 
 /// Show the status of a cluster's studies, or of one
 #[derive(Debug, Args)]
@@ -37,43 +38,30 @@ pub(super) struct StatusArgs {
     json: bool,
 }
 
-pub(super) fn status(args: &StatusArgs) -> Outcome {
-    let client = args.cluster.client()?;
+pub(super) fn status(args: &StatusArgs, registry: &Registry) -> Outcome {
+    let service = connect(&args.cluster, registry)?;
     if args.units {
-        let units = block_on(units(&client, args.study.as_deref()))?;
+        let units = service.units(args.study.as_deref())?;
         show(&if args.json { json::text(&units) } else { table_of_units(&units) });
         return Ok(Code::Done);
     }
-    let text = match &args.study {
-        Some(name) => {
-            let study = block_on(async { Ok(client.study(name).await?) })?;
-            if args.json { json::text(&study) } else { facts(&study) }
+    let studies = service.status(args.study.as_deref())?;
+    show(&match (&args.study, studies.as_slice()) {
+        (Some(_), [study]) if args.json => json::text(study),
+        (Some(_), [study]) => facts(study),
+        (_, studies) if args.json => json::text(studies),
+        (_, []) => "no studies; `wallaby submit FILE` starts one\n".to_owned(),
+        (_, studies) => table(studies),
+    });
+    if !args.json && studies.iter().any(|study| study.lag_limit.is_some()) {
+        // Only advice depends on it.
+        let nodes = service.nodes().unwrap_or_default();
+        for study in &studies {
+            idle_slots(study, &nodes)
+                .inspect(|advice| show(&format!("{}: {advice}\n", study.name)));
         }
-        None => {
-            let studies = block_on(async { Ok(client.studies().await?) })?;
-            match studies.as_slice() {
-                _ if args.json => json::text(&studies),
-                [] => "no studies; `wallaby submit FILE` hands one in\n".to_owned(),
-                studies => table(studies),
-            }
-        }
-    };
-    show(&text);
-    Ok(Code::Done)
-}
-
-/// Of one study, or of all.
-async fn units(client: &Client, study: Option<&str>) -> Result<Vec<Running>, Error> {
-    let studies = match study {
-        Some(name) => vec![client.study(name).await?],
-        None => client.studies().await?,
-    };
-    let mut all = Vec::new();
-    for StudyInfo { name, .. } in studies.into_iter().filter(|study| study.slots_in_use > 0) {
-        let units = client.running(&name).await?.into_iter();
-        all.extend(units.map(|unit| Running { study: name.clone(), unit }));
     }
-    Ok(all)
+    Ok(Code::Done)
 }
 
 fn table_of_units(units: &[Running]) -> String {
@@ -113,10 +101,10 @@ fn data(study: &StudyInfo) -> String {
     match study.data_lacking {
         None => "unknown without a leader".to_owned(),
         Some(0) if study.nodes_lacking.is_some_and(|nodes| nodes > 0) => {
-            "every part lies on all nodes, and they are fewer than `replicas`".to_owned()
+            "on all nodes, which are fewer than `replicas`".to_owned()
         }
-        Some(0) => "every part lies on as many nodes as it should".to_owned(),
-        Some(copies) => format!("{copies} copies are still to be made"),
+        Some(0) => "fully replicated".to_owned(),
+        Some(copies) => format!("{copies} replicas are missing"),
     }
 }
 
@@ -143,11 +131,16 @@ fn table(studies: &[StudyInfo]) -> String {
         failure_lines(&study.failures, &study.name)
             .iter()
             .for_each(|line| table += &format!("{}: {line}\n", study.name));
+        excluded(study).for_each(|line| table += &format!("{}: {line}\n", study.name));
         waits(study).for_each(|why| table += &format!("{} waits: {why}\n", study.name));
     }
     let leaderless =
         |study: &StudyInfo| study.phase != StudyPhase::Ended && study.data_lacking.is_none();
     if studies.iter().any(leaderless) { table + LEADERLESS } else { table }
+}
+
+fn excluded(study: &StudyInfo) -> impl Iterator<Item = String> {
+    study.excluded.iter().map(|it| format!("{} is {}: {}", it.node, it.reason, it.detail))
 }
 
 fn facts(study: &StudyInfo) -> String {
@@ -161,17 +154,18 @@ fn facts(study: &StudyInfo) -> String {
         (
             "moved",
             format!(
-                "{} with hops, {} for safety",
+                "{} by hops, {} by replication",
                 bytes_text(study.bytes_hopped),
                 bytes_text(study.bytes_copied)
             ),
         ),
         ("data", data(study)),
-        ("began", format!("{} (UTC)", moment::minute(Moment(study.created_at)))),
+        ("started", format!("{} (UTC)", moment::minute(Moment(study.created_at)))),
     ];
     facts.extend(
         failure_lines(&study.failures, &study.name).into_iter().map(|line| ("failed", line)),
     );
+    facts.extend(excluded(study).map(|line| ("excluded", line)));
     facts.extend(waits(study).map(|why| ("waits", why)));
     let rows = facts.into_iter().map(|(name, fact)| vec![name.to_owned(), fact]);
     aligned(&rows.collect::<Vec<_>>())

@@ -1,13 +1,11 @@
 //! Commands that tell a study or a cluster something and are done: `wallaby pause`, `cancel`, `priority`
 //! and `drain`.
 
-use super::{Outcome, RunPath, show};
-use crate::cluster::{ClusterArgs, Steer, block_on};
-use crate::error::{Code, Error};
-use crate::orders::{self, Given};
-use crate::run_folder::RunFolder;
+use super::{Outcome, RunPath, acknowledge, connect};
+use crate::api::requests::StudyRef;
+use crate::cluster::ClusterArgs;
 use clap::Args;
-use wallaby_core::engine::Event;
+use wallaby_train::Registry;
 
 /// Pause a study once its running units finish
 #[derive(Debug, Args)]
@@ -20,28 +18,9 @@ pub(super) struct PauseArgs {
     path: RunPath,
 }
 
-pub(super) fn pause(args: &PauseArgs) -> Outcome {
-    let name = tell(&args.path, Steer::Pause, Event::PauseRequested)?;
-    show(&format!("{name} pauses; `wallaby resume {name}` resumes it\n"));
-    Ok(Code::Done)
-}
-
-/// Tells a study that runs something; gives back what its user calls it.
-fn tell(path: &RunPath, steer: Steer, event: Event) -> Result<String, Error> {
-    if let Some((client, name)) = path.remote()? {
-        block_on(async { Ok(client.steer(name, steer).await?) })?;
-        return Ok(name.to_owned());
-    }
-    let folder = RunFolder::at(&path.run);
-    folder.require()?;
-    match orders::give(&folder, &event)? {
-        Given::Taken => Ok(folder.path().display().to_string()),
-        Given::Idle(_) | Given::Waits(_) => {
-            orders::withdraw(&folder, &event);
-            let title = folder.path().display();
-            Err(Error::Usage(format!("{title} is not running, expected one that is")))
-        }
-    }
+pub(super) fn pause(args: &PauseArgs, registry: &Registry) -> Outcome {
+    let (service, study) = args.path.open(registry)?;
+    acknowledge(&service.pause(&study)?)
 }
 
 /// Cancel a running study, keeping its results
@@ -57,10 +36,9 @@ pub(super) struct CancelArgs {
     path: RunPath,
 }
 
-pub(super) fn cancel(args: &CancelArgs) -> Outcome {
-    let name = tell(&args.path, Steer::Cancel, Event::CancelRequested)?;
-    show(&format!("{name} is cancelled\n"));
-    Ok(Code::Done)
+pub(super) fn cancel(args: &CancelArgs, registry: &Registry) -> Outcome {
+    let (service, study) = args.path.open(registry)?;
+    acknowledge(&service.cancel(&study)?)
 }
 
 /// Set a study's share of a cluster's slots
@@ -81,11 +59,9 @@ pub(super) struct PriorityArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn priority(args: &PriorityArgs) -> Outcome {
-    let client = args.cluster.client()?;
-    block_on(async { Ok(client.set_priority(&args.study, args.priority).await?) })?;
-    show(&format!("{} has priority {}\n", args.study, args.priority));
-    Ok(Code::Done)
+pub(super) fn priority(args: &PriorityArgs, registry: &Registry) -> Outcome {
+    let study = StudyRef::Cluster(args.study.clone());
+    acknowledge(&connect(&args.cluster, registry)?.prioritise(&study, args.priority)?)
 }
 
 /// Remove a node from a cluster once its running units finish
@@ -104,9 +80,6 @@ pub(super) struct DrainArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn drain(args: &DrainArgs) -> Outcome {
-    let client = args.cluster.client()?;
-    block_on(async { Ok(client.drain(&args.node).await?) })?;
-    show(&format!("{} takes no more units, and leaves after those at hand\n", args.node));
-    Ok(Code::Done)
+pub(super) fn drain(args: &DrainArgs, registry: &Registry) -> Outcome {
+    acknowledge(&connect(&args.cluster, registry)?.drain(&args.node)?)
 }

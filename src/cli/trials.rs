@@ -1,16 +1,17 @@
 //! `wallaby trials RUN`.
 
-use super::{Outcome, RunPath, look_at_run, report, show};
-use crate::error::{Code, Error};
-use crate::filter::Filter;
-use crate::ranking::{self, is_about, short};
-use crate::recorded::Recorded;
-use crate::sheet::{Cell, Formulas, Sheet};
-use crate::table::aligned;
+use super::{Outcome, RunPath, show};
+use crate::api::requests::TrialsRequest;
+use crate::error::Code;
+use crate::format::sheet::{Cell, Formulas, Sheet};
+use crate::format::table::aligned;
+use crate::report::ranking::{is_about, short};
+use crate::service::Trials;
 use clap::Args;
 use wallaby_core::policy::Population;
 use wallaby_core::spec::Spec;
 use wallaby_data::METRICS;
+use wallaby_train::Registry;
 
 /// List, sort and filter a run's trials
 #[derive(Debug, Args)]
@@ -22,23 +23,13 @@ Example:
   wallaby trials runs/digits-1 --pareto
 
 The table shows the study's metrics and searched hyperparameters. --where, --sort and --json \
-cover all columns of trials.csv. The operators are =, !=, <, <=, > and >=. The run may still be \
-in progress.")]
-pub(crate) struct TrialsArgs {
+cover all columns of trials.csv. The operators are =, !=, <, <=, > and >=; if --where is \
+repeated, all must hold. The run may still be in progress.")]
+pub(super) struct TrialsArgs {
     #[command(flatten)]
     path: RunPath,
-    /// Sort by this column, ascending [default: best trial first]
-    #[arg(long, value_name = "COLUMN")]
-    sort: Option<String>,
-    /// Sort in descending order
-    #[arg(long, requires = "sort")]
-    descending: bool,
-    /// Filter, such as accuracy>0.95 or end=completed; if repeated, all must hold
-    #[arg(long = "where", value_name = "COMPARISON")]
-    comparisons: Vec<String>,
-    /// Only trials on the Pareto front
-    #[arg(long)]
-    pareto: bool,
+    #[command(flatten)]
+    request: TrialsRequest,
     /// Print a JSON array of objects with one field per column
     #[arg(long)]
     json: bool,
@@ -49,33 +40,15 @@ pub(crate) struct TrialsArgs {
     formulas: Formulas,
 }
 
-pub(super) fn trials(args: &TrialsArgs) -> Outcome {
-    show(&text(args, &look_at_run(&args.path)?)?);
-    Ok(Code::Done)
-}
-
-pub(super) fn text(args: &TrialsArgs, recorded: &Recorded) -> Result<String, Error> {
-    let facts = recorded.facts()?;
-    let rows = if args.pareto { ranking::front } else { ranking::trials };
-    let mut sheet = rows(&recorded.study, &facts.metrics(&recorded.study));
-    let filter = |text: &String| {
-        Filter::parse(text, &sheet).map_err(|why| Error::Usage(format!("--where '{text}': {why}")))
-    };
-    let filters: Vec<Filter> = args.comparisons.iter().map(filter).collect::<Result<_, _>>()?;
-    let all = sheet.rows.len();
-    sheet.rows.retain(|row| filters.iter().all(|filter| filter.accepts(row)));
-    if sheet.rows.is_empty() && !filters.is_empty() {
-        report(&format!("--where: 0 of {all} trials are like that"));
-    }
-    if let Some(name) = &args.sort {
-        let column = sheet.require(name).map_err(|e| Error::Usage(format!("--sort: {e}")))?;
-        sheet.sort(column, args.descending);
-    }
-    Ok(match (args.json, args.csv) {
+pub(super) fn trials(args: &TrialsArgs, registry: &Registry) -> Outcome {
+    let (service, study) = args.path.open(registry)?;
+    let Trials { sheet, spec } = service.trials(&study, &args.request)?;
+    show(&match (args.json, args.csv) {
         (true, _) => sheet.to_json(),
         (_, true) => String::from_utf8_lossy(&sheet.to_csv_with(args.formulas)).into_owned(),
-        _ => table(sheet, &recorded.study.creation.spec),
-    })
+        _ => table(sheet, &spec),
+    });
+    Ok(Code::Done)
 }
 
 /// What the study is about: its metrics and what it searches.

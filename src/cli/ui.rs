@@ -2,12 +2,11 @@
 
 use super::{Outcome, report, show};
 use crate::cluster::ClusterArgs;
-use crate::error::Error;
-use crate::run_folder::{RUNS, RunFolder};
-use crate::web::{CLUSTER, Served, Server};
+use crate::run::folder::{RUNS, RunFolder};
+use crate::web::Server;
 use clap::Args;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use wallaby_train::Registry;
 
 /// Open the dashboard to monitor and control studies
 #[derive(Debug, Args)]
@@ -36,28 +35,18 @@ pub(super) struct UiArgs {
     no_open: bool,
 }
 
-pub(super) fn ui(args: &UiArgs) -> Outcome {
+pub(super) fn ui(args: &UiArgs, registry: &Registry) -> Outcome {
     if let Some(run) = &args.run {
         RunFolder::at(run).require()?;
     }
     let parent = args.run.as_deref().map(runs_of);
     let runs = parent.or_else(|| args.dir.clone()).unwrap_or_else(|| RUNS.into());
-    let path = args.cluster.path();
-    let path = path.map(|it| std::path::absolute(&it).map_err(|source| Error::file(&it, source)));
-    let path = path.transpose()?;
-    let cluster = args.cluster.client_if_any()?.map(|client| Served {
-        client: Arc::new(client),
-        // Without one it is said by other variables, or by a login, for commands as for this one.
-        variables: path.iter().map(|path| (CLUSTER, path.display().to_string())).collect(),
-        session_key: [0; 32],
-        keeps_programs_apart: false,
-    });
-    let mut server = Server::start(&runs, cluster, args.port)?;
+    let mut server = Server::start(&runs, args.cluster.client_if_any()?, args.port, registry)?;
     show(&format!("{}\n", server.address(args.run.as_deref())));
     if !args.no_open {
         server.open(args.run.as_deref());
     }
-    report("Ctrl-C ends the page, not the studies");
+    report("Ctrl-C stops the dashboard, not the studies");
     loop {
         std::thread::park();
     }

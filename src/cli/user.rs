@@ -1,19 +1,15 @@
 //! `wallaby user`: who may use the pages of a cluster.
 
-use super::{Outcome, report, show};
-use crate::cluster::{ClusterArgs, block_on};
-use crate::error::{Code, Error};
-use crate::moment;
-use crate::table::aligned;
-use crate::web::new_token;
-use crate::{json, printed};
+use super::{Outcome, acknowledge, connect, show};
+use crate::api::requests::{TOKEN_DAYS, UserRequest};
+use crate::api::responses::User;
+use crate::cluster::ClusterArgs;
+use crate::error::Code;
+use crate::format::table::aligned;
+use crate::format::{json, moment};
 use clap::{Args, Subcommand, ValueEnum};
-use std::collections::BTreeMap;
-use wallaby_actors::clock::Clock;
-use wallaby_core::cluster::user::{Rights, User};
-use wallaby_core::ids::{Digest, Moment};
-
-const DAY: u64 = 24 * 60 * 60 * 1000;
+use wallaby_core::cluster::user::Rights;
+use wallaby_train::Registry;
 
 /// Manage a cluster's users and their access tokens
 #[derive(Debug, Args)]
@@ -42,8 +38,7 @@ enum Action {
         #[arg(long, value_enum, default_value_t = Role::User)]
         role: Role,
         /// Days until the token expires
-        #[arg(long, value_name = "N", default_value_t = 365)]
-        #[arg(value_parser = clap::value_parser!(u64).range(1..=36500))]
+        #[arg(long, value_name = "N", default_value_t = TOKEN_DAYS)]
         days: u64,
         #[command(flatten)]
         cluster: ClusterArgs,
@@ -78,50 +73,32 @@ enum Role {
     Admin,
 }
 
-pub(super) fn user(args: &UserCommand) -> Outcome {
+pub(super) fn user(args: &UserCommand, registry: &Registry) -> Outcome {
     match &args.action {
         Action::Add { name, role, days, cluster } => {
-            let token = new_token().map_err(|error| Error::Unexpected(error.to_string()))?;
-            let rights = match role {
+            let role = match role {
                 Role::Viewer => Rights::Viewer,
                 Role::User => Rights::User,
                 Role::Admin => Rights::Admin,
             };
-            let until = Moment(Clock::start().now().0 + days * DAY);
-            let user = User { rights, token: Digest::of(token.as_bytes()), until };
-            let client = cluster.client()?;
-            block_on(async { Ok(client.set_user(name, &user).await?) })?;
-            show(&format!("{token}\n"));
-            let end = moment::minute(until);
-            report(&format!("this token is shown once; it grants this role until {end} (UTC)"));
+            acknowledge(
+                &connect(cluster, registry)?.add_user(name, &UserRequest { role, days: *days })?,
+            )
         }
         Action::List { cluster, json } => {
-            let client = cluster.client()?;
-            let users = block_on(async { Ok(client.users().await?) })?;
-            show(&if *json { in_json(&users) } else { table(&users) });
+            let users = connect(cluster, registry)?.users()?;
+            show(&if *json { json::text(&users) } else { table(&users) });
+            Ok(Code::Done)
         }
         Action::Remove { name, cluster } => {
-            let client = cluster.client()?;
-            block_on(async { Ok(client.remove_user(name).await?) })?;
-            show(&format!("{name} is no user any more\n"));
+            acknowledge(&connect(cluster, registry)?.remove_user(name)?)
         }
     }
-    Ok(Code::Done)
 }
 
-fn in_json(users: &BTreeMap<String, User>) -> String {
-    let one = |(name, user): (&String, &User)| printed::User {
-        name: name.clone(),
-        role: user.rights,
-        until: moment::iso(user.until),
-    };
-    json::text(users.iter().map(one).collect::<Vec<_>>())
-}
-
-fn table(users: &BTreeMap<String, User>) -> String {
-    let row = |(name, user): (&String, &User)| {
-        vec![name.clone(), user.rights.to_string(), moment::minute(user.until)]
-    };
+fn table(users: &[User]) -> String {
+    let row =
+        |it: &User| vec![it.name.clone(), it.role.to_string(), moment::minute_of_iso(&it.until)];
     let head = ["user", "role", "until"].map(str::to_owned).to_vec();
     aligned(&std::iter::once(head).chain(users.iter().map(row)).collect::<Vec<_>>())
 }

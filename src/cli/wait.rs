@@ -1,14 +1,15 @@
 //! `wallaby wait STUDY`.
 
-use super::{Outcome, report, watch};
-use crate::cluster::{ClusterArgs, Watching, block_on};
+use super::{Outcome, connect, report, watch};
+use crate::cluster::{ClusterArgs, block_on};
 use crate::error::{Code, Error};
-use crate::progress::{All, pause_words};
+use crate::format::text::pause_words;
+use crate::report::progress::All;
 use clap::Args;
-use std::sync::Arc;
 use std::time::Duration;
 use wallaby_core::record::Pause;
 use wallaby_core::study::Phase;
+use wallaby_train::Registry;
 
 /// Wait for a cluster study to end
 #[derive(Debug, Args)]
@@ -32,11 +33,11 @@ pub(super) struct WaitArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn wait(args: &WaitArgs) -> Outcome {
-    let client = Arc::new(args.cluster.client()?);
+pub(super) fn wait(args: &WaitArgs, registry: &Registry) -> Outcome {
+    let service = connect(&args.cluster, registry)?;
     let name = &args.study;
     let waited = async {
-        let mut watching = Watching::start(client, name).await?;
+        let mut watching = service.watch(name).await?;
         let rests = |phase: &Phase| *phase != Phase::Running;
         watching.follow(&mut All(Vec::new()), rests, report).await?;
         match &watching.study().phase {

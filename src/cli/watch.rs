@@ -1,18 +1,18 @@
 //! `wallaby watch STUDY`.
 
 use super::conclusion::without_result;
-use super::{LOG, Manner, Outcome, report, show, width};
-use crate::cluster::{ClusterArgs, Watching, block_on};
+use super::foreground::Terminal;
+use super::{Manner, Outcome, connect, report, show, width};
+use crate::cluster::{ClusterArgs, block_on};
 use crate::error::{Code, Error};
-use crate::progress::{
-    All, Events, Live, Plain, Progress, Stage, Warnings, event_now, problem_lines,
-};
-use crate::ranking;
+use crate::report::progress::{Surroundings, event_now, problem_lines};
+use crate::report::ranking;
+use crate::service::training::View;
 use clap::Args;
-use std::io::{stderr, stdout};
-use std::sync::Arc;
+use tokio::sync::watch::channel;
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
+use wallaby_train::Registry;
 
 /// Show a cluster study's live progress, as `wallaby run` does
 #[derive(Debug, Args)]
@@ -33,50 +33,22 @@ pub(super) struct WatchArgs {
     manner: Manner,
 }
 
-pub(super) fn watch(args: &WatchArgs) -> Outcome {
-    let client = Arc::new(args.cluster.client()?);
-    block_on(async {
-        let watching = Watching::start(client, &args.study).await?;
-        let study = follow(watching, args.manner).await?;
-        conclude(&args.study, &study, args.manner)
-    })
-}
-
-/// Shows the study to its end.
-async fn follow(mut watching: Watching, manner: Manner) -> Result<Study, Error> {
+pub(super) fn watch(args: &WatchArgs, registry: &Registry) -> Outcome {
+    let service = connect(&args.cluster, registry)?;
+    let mut watching = block_on(service.watch(&args.study))?;
     if let Phase::Paused(_) = watching.study().phase {
         report("the study is paused; `wallaby resume` resumes it");
     }
-    let stage = stage(manner);
-    let live =
-        stage.clone().map(|stage| Live::start(stage, watching.study(), 0, watching.surroundings()));
-    let mut progress = progress(manner, live);
-    let warn = |words: &str| {
-        let say = || report(words);
-        match &stage {
-            Some(stage) => stage.aside(say),
-            None => say(),
-        }
-    };
-    let ended = |phase: &Phase| matches!(phase, Phase::Ended(_));
-    watching.follow(&mut progress, ended, warn).await?;
-    Ok(watching.study().clone())
-}
-
-/// Diagnostics on standard error and a view would write over each other.
-fn stage(manner: Manner) -> Option<Stage> {
-    let other = manner.plain || manner.quiet || manner.json;
-    if other || std::env::var_os(LOG).is_some() { None } else { Stage::of_stdout() }
-}
-
-fn progress(manner: Manner, live: Option<Live>) -> All {
-    let shown: Box<dyn Progress> = match live {
-        Some(live) => Box::new(live),
-        None if manner.json => Box::new(Events(stdout())),
-        None if manner.quiet => Box::new(Warnings(stderr())),
-        None => Box::new(Plain::new(stdout())),
-    };
-    All(vec![shown])
+    block_on(async {
+        let view = Terminal::new(args.manner);
+        // Only the live view polls the nodes.
+        let idle = || Surroundings::of_node(channel(Vec::new()).1, channel(false).1);
+        let around = if view.is_live() { watching.surroundings() } else { idle() };
+        let mut progress = view.progress(watching.study(), 0, around);
+        let ended = |phase: &Phase| matches!(phase, Phase::Ended(_));
+        watching.follow(&mut *progress, ended, |warning| view.aside(&|| report(warning))).await
+    })?;
+    conclude(&args.study, watching.study(), args.manner)
 }
 
 fn conclude(name: &str, study: &Study, manner: Manner) -> Outcome {

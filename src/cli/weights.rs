@@ -1,21 +1,12 @@
 //! `wallaby weights RUN TRIAL`.
 
-use super::{Outcome, RunPath, read_run, report, show_bytes};
-use crate::best_state::recorded_state;
+use super::{Outcome, RunPath, report, show_bytes};
 use crate::error::{Code, Error};
-use crate::launch::workbench;
-use crate::recorded::Recorded;
-use crate::whole_file::write_out;
+use crate::system::whole_file::write_out;
 use clap::Args;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use wallaby_actors::blobs::BlobStore;
-use wallaby_core::ids::{Digest, TrialId};
 use wallaby_programs::checkpoint::Checkpoint;
-use wallaby_train::{Registry, exported};
-
-/// How often a trial that goes on may replace a checkpoint before that was read.
-const LOOKS_MAX: usize = 10;
+use wallaby_train::Registry;
 
 /// Export a trial's weights at its best epoch
 #[derive(Debug, Args)]
@@ -24,8 +15,9 @@ Example:
   wallaby weights runs/digits-1 3 --out trial-3.safetensors
   wallaby weights digits 3 --cluster my-cluster > trial-3.safetensors
 
-Weights that are no longer stored are reproduced bit for bit by retraining. Trees are written as \
-an XGBoost model file. The best trial's weights are also in the run's `best` folder.")]
+Weights that are no longer stored are reproduced bit for bit by retraining, in the numerics class \
+that trained them. Trees are written as an XGBoost model file. The best trial's weights are \
+also in the run's `best` folder.")]
 pub(super) struct WeightsArgs {
     #[command(flatten)]
     path: RunPath,
@@ -47,19 +39,15 @@ pub(super) struct WeightsArgs {
 }
 
 pub(super) fn weights(args: &WeightsArgs, registry: &Registry) -> Outcome {
-    let state = match args.stored || args.last {
-        true => stored(args)?,
-        false => state(&read_run(&args.path)?, registry, args.trial)?,
+    let (service, study) = args.path.open(registry)?;
+    let weights = match args.stored || args.last {
+        true => service.stored_weights(&study, args.trial, args.last)?,
+        false => service.weights(&study, args.trial)?,
     };
-    if let Some(folder) = &args.files {
-        return write_files(folder, &state, args.last);
-    }
-    let model = exported(&state).map_err(|error| {
-        Error::Unexpected(format!("the state of trial {}: {error}", args.trial))
-    })?;
-    match &args.out {
-        Some(path) => write_out(path, &model.bytes)?,
-        None => show_bytes(&model.bytes),
+    match (&args.files, &args.out) {
+        (Some(folder), _) => return write_files(folder, &weights.state, args.last),
+        (_, Some(path)) => write_out(path, &weights.export()?)?,
+        _ => show_bytes(&weights.export()?),
     }
     Ok(Code::Done)
 }
@@ -80,40 +68,4 @@ fn write_files(folder: &Path, state: &[u8], is_last: bool) -> Outcome {
         write_out(&path, &bytes)?;
     }
     Ok(Code::Done)
-}
-
-fn state(recorded: &Recorded, registry: &Registry, trial: u32) -> Result<Vec<u8>, Error> {
-    recorded.bring(checkpoint(recorded, trial, false).into_iter())?;
-    let (file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
-    let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
-    let bench = Arc::new(workbench(&recorded.study.creation, &file, &facts, blobs, registry)?);
-    recorded_state(recorded, &bench, TrialId(trial), report)
-}
-
-fn stored(args: &WeightsArgs) -> Result<Vec<u8>, Error> {
-    let mut tried = Vec::new();
-    loop {
-        let recorded = super::look_at_run(&args.path)?;
-        let wanted = checkpoint(&recorded, args.trial, args.last);
-        match read(&recorded, args.trial, wanted) {
-            Err(_) if !tried.contains(&wanted) && tried.len() < LOOKS_MAX => tried.push(wanted),
-            state => return state,
-        }
-    }
-}
-
-fn read(recorded: &Recorded, trial: u32, checkpoint: Option<Digest>) -> Result<Vec<u8>, Error> {
-    recorded.bring(checkpoint.into_iter())?;
-    let blobs = BlobStore::open(&recorded.folder.blobs())?;
-    checkpoint.and_then(|state| blobs.get(&state).ok()).ok_or_else(|| {
-        let run = recorded.title();
-        let help = format!("`wallaby weights {run} {trial}` trains it again if it has a result");
-        Error::Usage(format!("these weights of trial {trial} are not stored: {help}"))
-    })
-}
-
-/// The newest checkpoint of a trial, or that of its best epoch.
-fn checkpoint(recorded: &Recorded, trial: u32, last: bool) -> Option<Digest> {
-    let trial = recorded.study.trial(TrialId(trial))?;
-    if last { trial.last_state } else { Some(trial.best?.state) }
 }

@@ -24,13 +24,6 @@ impl ClusterArgs {
         self.cluster.is_some()
     }
 
-    /// The folder or file that names the cluster, here or in the variable.
-    pub(crate) fn path(&self) -> Option<PathBuf> {
-        let named =
-            || std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-        self.cluster.clone().or_else(named)
-    }
-
     /// The cluster that is meant, if any is. What the command line names is taken as it is;
     /// otherwise variables beat the file that a variable names, and what `wallaby login` keeps comes last.
     ///

@@ -10,15 +10,16 @@ pub(crate) mod studies;
 mod users;
 
 use super::config::{ClusterConfig, host_name};
-use super::error::ClusterError;
+use crate::error::ClusterError;
 use access::Access;
 pub(crate) use access::BODY_BYTES_MAX;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use memory::Memory;
+pub(crate) use memory::forget_cluster;
 use serde::de::DeserializeOwned;
 use std::io::ErrorKind;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -69,14 +70,15 @@ impl Question<'_> {
     }
 }
 
-/// A client of one cluster.
+/// A client of one cluster. Clones share their connections and what they learn.
+#[derive(Clone)]
 pub(crate) struct Client {
     access: Access,
     config: ClusterConfig,
     /// Which cluster it is.
-    memory: Memory,
+    memory: Arc<Memory>,
     /// Where nodes were or are said to be, those that answered last first.
-    addresses: Mutex<Vec<String>>,
+    addresses: Arc<Mutex<Vec<String>>>,
     patience: Duration,
 }
 
@@ -87,8 +89,8 @@ impl Client {
     /// A secret that cannot be read.
     pub(crate) fn new(config: ClusterConfig) -> Result<Self, ClusterError> {
         let access = Access::of(&config, &user())?;
-        let addresses = Mutex::new(config.seeds.clone());
-        let memory = Memory::of(&config.secret_file);
+        let addresses = Arc::new(Mutex::new(config.seeds.clone()));
+        let memory = Arc::new(Memory::of(&config.secret_file));
         Ok(Self { access, config, memory, addresses, patience: PATIENCE })
     }
 
@@ -96,6 +98,15 @@ impl Client {
     pub(crate) fn with_patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
+    }
+
+    /// With this user's name in the event log.
+    pub(crate) fn on_behalf_of(&self, name: &str) -> Self {
+        let access = match self.access.clone() {
+            Access::Secret(peers) => Access::Secret(peers.on_behalf_of(&at_this_host(name))),
+            token => token,
+        };
+        Self { access, ..self.clone() }
     }
 
     /// Its cluster.
@@ -166,6 +177,16 @@ impl Client {
                 Ok(Round::Leaderless(words)) => words,
                 Ok(Round::Doubtful(words)) => doubt.insert(words).clone(),
                 Err(error) if doubt.is_some() && error.is_outage() => error.to_string(),
+                // An earlier attempt has deleted it.
+                Err(ClusterError::Refused { status: 404, .. })
+                    if doubt.is_some() && question.method == Method::DELETE =>
+                {
+                    let (headers, body) = Default::default();
+                    return Ok((
+                        String::new(),
+                        Answer { status: StatusCode::NO_CONTENT, headers, body },
+                    ));
+                }
                 Err(error) => return Err(error),
             };
             let waited = began.elapsed();
@@ -267,8 +288,11 @@ impl Client {
 fn user() -> String {
     let names = ["USER", "LOGNAME", "USERNAME"].into_iter();
     let user = names.filter_map(|name| std::env::var(name).ok()).find(|name| !name.is_empty());
-    let host = host_name().unwrap_or_else(|| "?".to_owned());
-    format!("{}@{host}", user.unwrap_or_else(user_number))
+    at_this_host(&user.unwrap_or_else(user_number))
+}
+
+fn at_this_host(user: &str) -> String {
+    format!("{user}@{}", host_name().unwrap_or_else(|| "?".to_owned()))
 }
 
 /// What stands for the name of a user whom the environment does not name.

@@ -170,7 +170,7 @@ async fn a_change_that_a_leader_may_still_make_has_an_unknown_outcome() {
     let error = client.steer("digits", Steer::Pause).await.unwrap_err();
     assert_eq!(error.code(), crate::error::Code::OutcomeUnknown);
     let said = error.to_string();
-    assert!(said.starts_with("it is not known whether the cluster has taken this"), "{said}");
+    assert!(said.starts_with("the outcome is unknown"), "{said}");
     assert!(said.contains("`wallaby status digits`"), "{said}");
 }
 
@@ -223,10 +223,7 @@ async fn an_answer_that_makes_no_sense_names_the_node() {
     let (_port, address) = node(&secret, || "[{");
     let client = client(folder.path(), &secret, std::slice::from_ref(&address));
     let error = client.studies().await.unwrap_err().to_string();
-    assert!(
-        error.starts_with(&format!("{address} answered something else than expected")),
-        "{error}"
-    );
+    assert!(error.starts_with(&format!("{address} sent an unexpected response")), "{error}");
 }
 
 #[test]

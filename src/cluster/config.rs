@@ -21,6 +21,7 @@ use crate::study_file::report::Report;
 use crate::study_file::run_section::DEVICES;
 use crate::study_file::section::{Section, Sections, refuse_other_sections};
 use crate::study_file::{Mistakes, toml_tree};
+use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -64,7 +65,10 @@ const SECTIONS: Sections = &[
                 "The address at which other nodes reach this one; default: `listen`. \":7701\" \
                  means the hostname with this port",
             ),
-            ("slots", "Number of concurrent units; default: one per CPU core or GPU"),
+            (
+                "slots",
+                "Number of concurrent units, 0 for a node that only coordinates; default: one per CPU core or GPU",
+            ),
             (
                 "device",
                 "The training device: cpu, wgpu, cuda, or auto for the best available; default: \
@@ -111,6 +115,11 @@ const SECTIONS: Sections = &[
                  HF_TOKEN,WANDB_*",
             ),
             (
+                "data_roots",
+                "Folders and s3:// prefixes whose files any study may use as shards, such as \
+                 /data,s3://bucket/sets; default: none",
+            ),
+            (
                 "cache",
                 "The folder for the home directories and download caches of user code; default: \
                  inside `data`, or /var/cache/wallaby if it runs as other users",
@@ -134,7 +143,7 @@ const SEEDS_MAX: usize = 64;
 const USER_MAX: u32 = i32::MAX as u32;
 
 /// What a client needs of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClusterConfig {
     /// The file that holds the secret.
     pub(crate) secret_file: PathBuf,
@@ -183,6 +192,8 @@ pub(crate) struct NodeConfig {
     pub(crate) env: Vec<String>,
     /// The folder for their home directories.
     pub(crate) cache: Option<PathBuf>,
+    /// Where studies may find shards.
+    pub(crate) data_roots: Vec<String>,
 }
 
 impl ClusterConfig {
@@ -308,7 +319,7 @@ impl NodeConfig {
             data: path(&section, "data", "a folder for what the node stores", folder, &mut report),
             advertise,
             listen: listen.unwrap_or_default(),
-            slots: slots.and_then(|field| field.whole(1..=SLOTS_MAX, &mut report)),
+            slots: slots.and_then(|field| field.whole(0..=SLOTS_MAX, &mut report)),
             device: device
                 .and_then(|field| field.word(DEVICES, &mut report))
                 .unwrap_or(Some(DeviceKind::Cpu)),
@@ -331,9 +342,24 @@ impl NodeConfig {
             cache: section
                 .get("cache")
                 .map(|_| path(&section, "cache", "a folder", folder, &mut report)),
+            data_roots: section
+                .get("data_roots")
+                .iter()
+                .flat_map(Field::items)
+                .filter_map(|it| data_root(&it, &mut report))
+                .collect(),
         };
         report.finish(config)
     }
+}
+
+fn data_root(field: &Field<'_>, report: &mut Report) -> Option<String> {
+    let expected = "an absolute path, or a prefix such as s3://bucket/sets";
+    let root = field.text(expected, report)?;
+    if !root.starts_with('/') && !wallaby_data::shards::is_s3(root) {
+        field.wrong(format!("expected {expected}"), report);
+    }
+    Some(root.to_owned())
 }
 
 fn variable_name(field: &Field<'_>, report: &mut Report) -> Option<String> {

@@ -212,7 +212,7 @@ fn mistakes_of_flags_and_variables_name_them() {
     assert_eq!(
         node(NODE, &Given::of(&settings, variable)).unwrap_err(),
         "--listen: node.listen = \"nowhere\": expected an address, host:port, for example \
-         127.0.0.1:7701\nWALLABY_NODE_SLOTS: node.slots = \"many\": expected an integer from 1 \
+         127.0.0.1:7701\nWALLABY_NODE_SLOTS: node.slots = \"many\": expected an integer from 0 \
          to 1024"
     );
 }

@@ -4,7 +4,7 @@
 use super::records::{OUTAGE_MAX, PAUSE};
 use super::{Client, ClusterError, RemoteStudy, block_on};
 use crate::error::Error;
-use crate::scratch::Scratch;
+use crate::system::scratch::Scratch;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -47,20 +47,17 @@ impl Distant {
         digests: impl Iterator<Item = Digest>,
         blobs: &Path,
     ) -> Result<(), Error> {
-        // A connection belongs to the runtime on which it was opened; this is another one.
-        let client = Client::new(self.client.config().clone())?;
-        let store = BlobStore::open(blobs)?;
-        block_on(async move { bring(&client, digests, &store, None).await.map(|_| ()) })
+        block_on(bring(&self.client, digests, &Arc::new(BlobStore::open(blobs)?), None)).map(drop)
     }
 }
 
 /// What was brought from a cluster.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Brought {
+pub(crate) struct Brought {
     /// How many bytes came.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     /// Why each blob stayed away that did not come.
-    pub(super) missing: Vec<String>,
+    pub(crate) missing: Vec<String>,
 }
 
 /// Brings blobs from a cluster into a store. One that nobody can give stays away: whoever needs it
@@ -69,10 +66,10 @@ pub(super) struct Brought {
 ///
 /// # Errors
 /// No answer, or no room.
-pub(super) async fn bring(
+pub(crate) async fn bring(
     client: &Client,
     digests: impl Iterator<Item = Digest>,
-    store: &BlobStore,
+    store: &Arc<BlobStore>,
     warn: Option<&dyn Fn(&str)>,
 ) -> Result<Brought, Error> {
     let mut came = Brought::default();
@@ -81,6 +78,13 @@ pub(super) async fn bring(
     loop {
         let mut later: Vec<(Digest, ClusterError)> = Vec::new();
         for digest in wanted {
+            if client.bring(digest, store).await.unwrap_or(false) {
+                store.make_durable(&digest)?;
+                came.bytes += store.len(&digest)?;
+                outage = outage.map(|_| Instant::now());
+                continue;
+            }
+            // This way goes around corrupt copies, and says what is wrong.
             match client.blob(digest).await {
                 Ok(bytes) => {
                     came.bytes += bytes.len() as u64;

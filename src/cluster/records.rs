@@ -10,16 +10,16 @@ use wallaby_core::study::Study;
 
 /// How long a cluster may be out of reach before those who watch a study give up: longer than
 /// all nodes take to start again.
-pub(super) const OUTAGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// The wait before a cluster that is out of reach is asked again.
-pub(super) const PAUSE: Duration = Duration::from_millis(500);
+pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 
 /// A study, and how to hear more of it.
 pub(crate) struct RemoteStudy {
-    pub(super) client: Arc<Client>,
+    pub(crate) client: Arc<Client>,
     /// What the cluster said of it last.
-    pub(super) info: StudyInfo,
+    pub(crate) info: StudyInfo,
     /// All records so far.
     pub(crate) entries: Vec<Entry>,
     /// What they fold to.
@@ -75,7 +75,7 @@ impl RemoteStudy {
 ///
 /// # Errors
 /// A longer outage, or any other error.
-pub(super) async fn patiently<T>(
+pub(crate) async fn patiently<T>(
     ask: impl AsyncFn() -> Result<T, ClusterError>,
     warn: impl Fn(&ClusterError),
 ) -> Result<T, ClusterError> {

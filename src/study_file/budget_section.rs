@@ -38,6 +38,7 @@ pub(super) fn check(
         wall_clock_seconds: wall_clock.and_then(|field| duration(&field, report)),
         compute_seconds: compute.and_then(|field| duration(&field, report)),
         target: target.and_then(|field| field.number(report)),
+        lag: None,
         trial_timeout_seconds: section
             .get("trial_timeout")
             .and_then(|field| duration(&field, report)),

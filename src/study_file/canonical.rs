@@ -4,16 +4,18 @@
 use super::StudyFile;
 use super::domains::SCALES;
 use super::field::word_for;
+use super::lag::{INPUTS, RULES, SLOTS};
 use super::objective_section::{DIRECTIONS, RANKINGS};
 use super::policy_section;
 use super::run_section::{DEVICES, ORDERS};
-use super::search_section::{INPUTS, SAMPLERS};
-use crate::json;
+use super::search_section::SAMPLERS;
+use crate::format::json;
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
 use wallaby_core::constraint::Constraint;
 use wallaby_core::ids::Digest;
+use wallaby_core::search::LagRule;
 use wallaby_core::space::{Domain, Scale};
 use wallaby_core::spec::{self, Inputs};
 use wallaby_core::value::Value;
@@ -80,13 +82,17 @@ struct Search<'a> {
     concurrency: Option<u32>,
     order: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    lag: Option<u32>,
+    lag: Option<Json>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_rule: Option<&'static str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     first: Vec<BTreeMap<&'a str, Json>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     known: &'a [String],
     #[serde(skip_serializing_if = "Vec::is_empty")]
     constraints: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mutable: Option<Vec<&'a String>>,
     space: BTreeMap<&'a str, Searched<'a>>,
 }
 
@@ -167,6 +173,10 @@ struct Run {
     device: Option<&'static str>,
     order: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    numerics: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    speculative: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     tensorboard: bool,
@@ -193,7 +203,7 @@ impl<'a> Study<'a> {
             study: Name { name: &file.name, seed: file.seed },
             data: file.data.canonical(),
             model: parameters.collect(),
-            search: Search::of(&file.search, &file.known, file.budget.epochs),
+            search: Search::of(&file.search, &file.known, file.budget.epochs, program.is_some()),
             objective: Objective::of(file),
             budget: Budget {
                 trials: file.budget.trials,
@@ -209,6 +219,8 @@ impl<'a> Study<'a> {
                 slots: file.run.slots,
                 device: Some(word_for(DEVICES, &file.run.device)),
                 order: word_for(ORDERS, &file.run.order),
+                numerics: file.run.mixed_numerics.then_some("mixed"),
+                speculative: (!file.run.speculative).then_some(false),
                 memory: file.run.memory,
                 tensorboard: file.run.tensorboard,
                 webhook: file.run.webhook.clone(),
@@ -218,9 +230,12 @@ impl<'a> Study<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn of(search: &'a spec::Search, known: &'a [String], epochs: u32) -> Self {
+    fn of(search: &'a spec::Search, known: &'a [String], epochs: u32, is_program: bool) -> Self {
+        let mutates = is_program && matches!(search.policy, spec::PolicyKind::Population { .. });
+        let mutable = search.space.domains.keys().filter(|name| !search.shaping.contains(*name));
         let lag = match search.inputs {
-            Inputs::Named { lag } => Some(lag),
+            Inputs::Named { .. } if search.lag_rule() == LagRule::Slots => Some(SLOTS.into()),
+            Inputs::Named { lag } => Some(lag.into()),
             Inputs::Arrived => None,
         };
         let first = search.first.iter().map(|config| {
@@ -250,9 +265,13 @@ impl<'a> Search<'a> {
             concurrency: search.concurrency,
             order: word_for(INPUTS, &lag.is_some()),
             lag,
+            lag_rule: Some(search.lag_rule())
+                .filter(|it| *it == LagRule::Growing)
+                .map(|it| word_for(RULES, &it)),
             first: first.collect(),
             known,
             constraints: texts(&search.space.constraints),
+            mutable: mutates.then(|| mutable.collect()),
             space: space.collect(),
         }
     }

@@ -2,8 +2,8 @@
 
 use super::field::Field;
 use super::model_section::ModelSection;
-use super::nearest::nearest;
 use super::report::Report;
+use crate::format::nearest;
 use wallaby_core::constraint::Constraint;
 use wallaby_core::search::{Ask, History, sampler};
 use wallaby_core::space::Space;

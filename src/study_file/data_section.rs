@@ -1,10 +1,10 @@
 //! `[data]`: where the data lies, what it means and how it is cut. Never opens a file.
 
+use super::data_layout::{self, Layout};
 use super::field::{Field, Words};
 use super::node::{Content, Origin, Table};
 use super::report::Report;
 use super::section::Section;
-use crate::json;
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,11 +35,16 @@ const DECIMALS: &Words<char> = &[(".", '.'), (",", ',')];
 const SIDE_MAX: u32 = 4_096;
 const STEPS_MAX: u32 = 10_000;
 
+const REPLICAS_MAX: u32 = 16;
+
 /// The data of a study.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DataSection {
     /// What was said, with what stands for the rest.
     pub spec: DataSpec,
+    pub(crate) layout: Layout,
+    /// Overrides `cluster.replicas`.
+    pub(crate) replicas: Option<u32>,
     /// What was said, as it was said.
     given: Map<String, Json>,
 }
@@ -93,6 +98,16 @@ impl DataSection {
         }
     }
 
+    /// Marks the data as untrusted: only files in `folder` may be read.
+    pub(crate) fn confine(&mut self, folder: Option<PathBuf>) {
+        for part in [&mut self.spec.validation, &mut self.spec.test] {
+            if let HeldBack::File(source) = part {
+                source.confined_to.clone_from(&folder);
+            }
+        }
+        self.spec.source.confined_to = folder;
+    }
+
     /// The first key that is not the same.
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
         let (ours, theirs) = (self.canonical(), other.canonical());
@@ -128,20 +143,29 @@ pub(super) fn check(
     root: &Table,
     folder: &str,
     program: Option<&str>,
+    is_class: bool,
     report: &mut Report,
 ) -> DataSection {
     let section = Section::of(root, "data", report);
     if let Some(program) = program {
         if let Some(node) = root.get("data") {
-            let problem = format!("has no effect where model.{program} reads data of its own");
+            let problem = format!("has no effect because model.{program} loads its own data");
             report.add(node.origin, "data", None, problem, None);
         }
         let nowhere = Source { folder: PathBuf::from(folder), ..Source::default() };
-        return DataSection { spec: DataSpec::of(nowhere), given: Map::new() };
+        let (spec, layout) = (DataSpec::of(nowhere), Layout::Preprocessed);
+        return DataSection { spec, layout, replicas: None, given: Map::new() };
     }
     section.refuse_unknown(report);
     let source = source(&section, folder, report);
-    let mut columns = |key| section.get(key).and_then(|field| column(&field, report));
+    let layout = data_layout::check(&section, is_class, report);
+    let is_checked = |field: &Field<'_>| {
+        field.key == "data.target"
+            && (data_layout::is_several(field) || layout != Layout::Preprocessed)
+    };
+    let mut columns = |key| {
+        section.get(key).filter(|it| !is_checked(it)).and_then(|field| column(&field, report))
+    };
     let (target, time, group, split) =
         (columns("target"), columns("time"), columns("group"), columns("split"));
     let mut whole = |key, range, default| {
@@ -180,22 +204,25 @@ pub(super) fn check(
         let key = if window > 1 { "window" } else { "horizon" };
         if let Some(field) = section.get(key) {
             let problem =
-                "the steps of a series have an order, expected `time`, the column that gives it";
+                "a time series must be ordered, expected `time`, the column to order it by";
             field.remark(problem, report);
         }
     }
-    DataSection { spec, given: given(&section) }
+    let replicas = section.get("replicas").and_then(|field| field.whole(1..=REPLICAS_MAX, report));
+    DataSection { spec, layout, replicas, given: given(&section) }
 }
 
 fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {
     let base = section.get("folder").and_then(|field| field.text("a folder", report));
     let folder = base.unwrap_or(folder);
-    let path = section.require("path", "a data file, a folder or an address", report);
-    let path = path.and_then(|field| field.text("a data file, a folder or an address", report));
+    let path = section.require("path", "a data file, a folder or a URL", report);
+    let path = path.and_then(|field| field.text("a data file, a folder or a URL", report));
+    let formats = Format::WORDS.map(|(word, format)| (word, Some(format)));
+    let formats: Vec<_> = formats.into_iter().chain([("files", None)]).collect();
     Source {
         path: path.unwrap_or_default().to_owned(),
         folder: PathBuf::from(folder),
-        format: section.get("format").and_then(|field| field.word(&Format::WORDS, report)),
+        format: section.get("format").and_then(|field| field.word(&formats, report)).flatten(),
         header: section.get("header").and_then(|field| field.flag(report)),
         delimiter: section.get("delimiter").and_then(|field| delimiter(&field, report)),
         size: section.get("size").and_then(|field| size(&field, report)),
@@ -216,7 +243,7 @@ fn given(section: &Section<'_>) -> Map<String, Json> {
         ("standardize", Content::Bool(false)) => Some(("scaling".to_owned(), "none".into())),
         ("standardize", _) => Some(("scaling".to_owned(), "deviation".into())),
         ("folder", _) => None,
-        (key, content) => Some((key.to_owned(), json::content(content))),
+        (key, content) => Some((key.to_owned(), super::node::to_json(content))),
     };
     section.fields().filter_map(entry).collect()
 }
@@ -312,19 +339,22 @@ fn cell(field: &Field<'_>, report: &mut Report) -> Option<String> {
         Content::Int(number) => Some(number.to_string()),
         Content::Float(number) => Some(number.to_string()),
         _ => {
-            field.wrong("expected what stands in the cell, in quotes", report);
+            field.wrong("expected the cell's text, in quotes", report);
             None
         }
     }
 }
 
-fn column(field: &Field<'_>, report: &mut Report) -> Option<ColumnRef> {
+pub(super) fn column(field: &Field<'_>, report: &mut Report) -> Option<ColumnRef> {
     match &field.node.content {
         Content::Text(name) if !name.is_empty() => Some(ColumnRef::Name(name.clone())),
         Content::Int(number) => {
             let number = i64::try_from(*number).ok().filter(|number| number.abs() <= 1_000_000);
             if number.is_none() {
-                field.wrong("expected a column number, from 0 or from the end by -1", report);
+                field.wrong(
+                    "expected a 0-based column index, or a negative one to count from the end",
+                    report,
+                );
             }
             number.map(ColumnRef::Number)
         }
@@ -375,7 +405,7 @@ fn date_form(field: &Field<'_>, report: &mut Report) -> Option<String> {
     match &field.node.content {
         Content::Text(form) if is_date_form(form) => Some(form.clone()),
         _ => {
-            field.wrong("expected a form such as \"%d.%m.%Y\"", report);
+            field.wrong("expected a format such as \"%d.%m.%Y\"", report);
             None
         }
     }

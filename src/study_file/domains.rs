@@ -30,7 +30,7 @@ pub(super) fn check(
     for (name, entry) in section.fields() {
         let Some(parameter) = find(parameters, name, &entry, report) else { continue };
         if model.fixed.contains_key(name) {
-            let problem = format!("is fixed by model.{name} as well, expected one of the two");
+            let problem = format!("is also fixed by model.{name}, expected only one of the two");
             entry.remark(problem, report);
         }
         let domain = domain(parameter, &entry, report);
@@ -47,7 +47,7 @@ pub(super) fn check(
     }
     model.add_choice(&mut space);
     if let Some(entry) = space.circle().and_then(|name| section.get(name)) {
-        entry.remark("its conditions lead back to itself, expected an end to them", report);
+        entry.remark("its conditions form a cycle, expected no dependency on itself", report);
     }
     check_size(&space, field, sampler, report);
     space
@@ -78,7 +78,7 @@ fn conditions(
         for item in field.items() {
             let Some(value) = accepted(parameter, &item, report) else { continue };
             if domain.unit_of(&value).is_none() {
-                item.wrong(format!("expected a value that is searched for {name}"), report);
+                item.wrong(format!("expected a value in the search space of {name}"), report);
             }
             let having = model.having(conditional);
             if name == FAMILY && !having.iter().any(|family| value == (*family).into()) {
@@ -205,15 +205,15 @@ fn check_size(space: &Space, field: &Field<'_>, sampler: Option<SamplerKind>, re
             if !is_free && space.grid_len().is_some_and(|points| points > POINTS_MAX) =>
         {
             let problem = format!(
-                "the grid has more than {POINTS_MAX} points, and conditions that leave some out; \
-                 expected fewer by shorter lists or `points`"
+                "the grid has more than {POINTS_MAX} points and conditions that exclude some, \
+                 expected fewer points: shorten the lists or lower `points`"
             );
             field.remark(problem, report);
         }
         Some(SamplerKind::Grid) if space.grid_len().is_some_and(|points| points > GRID_MAX) => {
             let problem = format!(
-                "the grid has more than {GRID_MAX} points, \
-                 expected fewer by shorter lists or `points`"
+                "the grid has more than {GRID_MAX} points, expected fewer: shorten the lists or \
+                 lower `points`"
             );
             field.remark(problem, report);
         }

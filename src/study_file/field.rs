@@ -1,10 +1,10 @@
 //! One key of the file with its value, read as the type that is expected there.
 //! What does not fit goes to the report; the caller goes on with `None`.
 
-use super::nearest::nearest;
 use super::node::{Content, Node};
 use super::report::Report;
 use super::synonyms;
+use crate::format::nearest;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 

@@ -24,7 +24,7 @@ pub(crate) fn bytes_of(field: &Field<'_>, report: &mut Report) -> Option<u64> {
     };
     let enough = bytes.filter(|bytes| *bytes >= MEMORY_MIN);
     if enough.is_none() {
-        field.wrong("expected an amount of memory from \"64MiB\" on, such as \"4GB\"", report);
+        field.wrong("expected an amount of memory of at least \"64MiB\", such as \"4GB\"", report);
     }
     enough
 }

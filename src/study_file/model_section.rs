@@ -1,11 +1,11 @@
 //! `[model]`: the families and their fixed parameters. Knows parameters by their declaration only.
 
 use super::field::Field;
-use super::nearest::nearest;
 use super::node::{Content, Node, Table};
 use super::overrides::{SPACE, inner};
 use super::report::Report;
 use super::section::{Section, refuse};
+use crate::format::nearest;
 use std::path::Path;
 use wallaby_core::models::{FAMILY, Models};
 use wallaby_core::parameter::{Accepts, Parameter, complete};
@@ -165,7 +165,7 @@ fn chosen<'a>(
         (None, None, Some(default)) => return Some(vec![default]),
         (None, Some(searched), _) => searched,
         (Some(given), Some(searched), _) => {
-            let problem = format!("is given by model.{FAMILY} as well, expected one of the two");
+            let problem = format!("is also set by model.{FAMILY}, expected only one of the two");
             searched.remark(problem, report);
             given
         }
@@ -174,7 +174,7 @@ fn chosen<'a>(
     let chosen: Vec<_> = field.items().map(|item| item.word(&words, report)).collect();
     let is_twice = |(at, family): (usize, &Option<&Declared>)| chosen[..at].contains(family);
     if chosen.iter().enumerate().any(is_twice) {
-        field.wrong("lists one twice, expected different families", report);
+        field.wrong("lists a family twice, expected different families", report);
         return None;
     }
     if chosen.is_empty() {
@@ -201,7 +201,7 @@ fn parameters(
                 Some(other) if other.is_like(parameter) => {}
                 Some(_) => {
                     let problem = format!(
-                        "{} is not the same to {name} and to those before it, \
+                        "{} is defined differently by {name} and the families before it, \
                          expected families that agree on it",
                         parameter.name
                     );

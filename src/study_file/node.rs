@@ -1,6 +1,7 @@
 //! A study file as a tree of values that know where they stand. TOML, JSON and overrides all
 //! become this tree, so that one checker serves them. Never knows which keys mean something.
 
+use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -77,6 +78,21 @@ impl fmt::Display for Content {
                 let entries: Vec<String> = table.iter().map(entry).collect();
                 write!(f, "{{ {} }}", entries.join(", "))
             }
+        }
+    }
+}
+
+/// What a study file says, as it says it.
+pub(crate) fn to_json(content: &Content) -> Json {
+    match content {
+        Content::Bool(flag) => json!(flag),
+        Content::Int(number) => i64::try_from(*number).map_or(Json::Null, Into::into),
+        Content::Float(number) => json!(number),
+        Content::Text(text) | Content::Foreign(text) => json!(text),
+        Content::List(items) => items.iter().map(|item| to_json(&item.content)).collect(),
+        Content::Table(table) => {
+            let entry = |(key, node): (&String, &Node)| (key.clone(), to_json(&node.content));
+            Json::Object(table.iter().map(entry).collect())
         }
     }
 }

@@ -54,8 +54,7 @@ impl ObjectiveSection {
         let (own, what) = match problem.task {
             Task::Classification { .. } => ("accuracy", "classification"),
             Task::Regression => ("loss", "regression"),
-            // They are those of the program, and all are named.
-            Task::Own => return self.objectives(),
+            Task::Own => return self.of_own_metrics(report),
         };
         let known = problem.metrics();
         let expected = format!("expected one of {} for {what}", known.join(", "));
@@ -79,6 +78,21 @@ impl ObjectiveSection {
             return Self { metrics: vec![own.to_owned()], ..self.clone() }.objectives();
         }
         self.objectives()
+    }
+
+    /// Where user code computes all metrics; `loss` if none is named.
+    fn of_own_metrics(&self, report: &mut Report) -> Vec<Objective> {
+        let unknown = self.metrics.iter().find(|name| usual_direction(name).is_none());
+        if let Some(name) = unknown.filter(|_| self.directions.is_empty()) {
+            let problem = format!(
+                "missing, expected maximize or minimize: the direction cannot be inferred from {name:?}"
+            );
+            report.add(self.origins[0], "objective.direction", None, problem, None);
+        }
+        match self.metrics.is_empty() {
+            true => Self { metrics: vec!["loss".to_owned()], ..self.clone() }.objectives(),
+            false => self.objectives(),
+        }
     }
 
     fn objectives(&self) -> Vec<Objective> {

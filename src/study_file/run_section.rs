@@ -1,4 +1,4 @@
-//! `[run]`: how this machine computes the study. Only `order` has a say in the result.
+//! `[run]`: how this machine computes the study. Only `order` and `numerics` have a say in the result.
 
 use super::field::{Field, Words};
 use super::memory_size::bytes_of;
@@ -21,6 +21,9 @@ pub(crate) const DEVICES: &Words<Option<DeviceKind>> = &[
 /// The words for visit orders.
 pub(super) const ORDERS: &Words<Order> = &[("rotation", Order::Rotation), ("free", Order::Free)];
 
+/// The values of `numerics`: whether a study mixes classes.
+const NUMERICS: &Words<bool> = &[("uniform", false), ("mixed", true)];
+
 /// How a study is run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunSection {
@@ -30,6 +33,10 @@ pub struct RunSection {
     pub device: Option<DeviceKind>,
     /// In which order a trial meets the partitions.
     pub order: Order,
+    /// Whether built-in models run on nodes of every numerics class.
+    pub mixed_numerics: bool,
+    /// Whether slow units get backup attempts on other nodes.
+    pub speculative: bool,
     /// Bytes of memory that the run may take; `None` for what the system grants.
     pub memory: Option<u64>,
     /// Whether TensorBoard gets files.
@@ -47,7 +54,11 @@ pub(super) fn check(root: &Table, report: &mut Report) -> RunSection {
     let memory = section.get("memory");
     let tensorboard = section.get("tensorboard").and_then(|field| field.flag(report));
     let webhook = section.get("webhook").and_then(|field| address_of(&field, report));
+    let numerics = section.get("numerics").and_then(|field| field.word(NUMERICS, report));
+    let speculative = section.get("speculative").and_then(|field| field.flag(report));
     RunSection {
+        mixed_numerics: numerics.unwrap_or(false),
+        speculative: speculative.unwrap_or(true),
         slots: slots.and_then(|field| field.whole(1..=SLOTS_MAX, report)),
         device: device
             .and_then(|field| field.word(DEVICES, report))

@@ -3,17 +3,19 @@
 use super::constraints;
 use super::domains;
 use super::field::{Field, Words};
+use super::lag;
 use super::model_section::{ModelSection, accepted, find, value_of};
+use super::node::Content;
 use super::policy_section::{self, Extent};
 use super::report::Report;
 use super::section::Section;
+use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_core::parameter::default_space;
-use wallaby_core::space::Space;
-use wallaby_core::spec::{
-    Budget, CONCURRENCY, EPOCHS, Inputs, LAG, LAGS, PolicyKind, SamplerKind, Search,
-};
+use wallaby_core::space::{Domain, Space};
+use wallaby_core::spec::{Budget, CONCURRENCY, EPOCHS, PolicyKind, SamplerKind, Search};
 use wallaby_core::value::Config;
+use wallaby_programs::RESUMES;
 
 /// The words for samplers; `auto` chooses one.
 pub(super) const SAMPLERS: &Words<Option<SamplerKind>> = &[
@@ -26,9 +28,6 @@ pub(super) const SAMPLERS: &Words<Option<SamplerKind>> = &[
     ("cma-es", Some(SamplerKind::CmaEs)),
     ("nsga2", Some(SamplerKind::Nsga2)),
 ];
-
-/// The words for what decisions rest on.
-pub(super) const INPUTS: &Words<bool> = &[("named", true), ("arrival", false)];
 
 /// The sampler alone: the budget depends on it. `None` if one is to be chosen.
 pub(super) fn sampler(section: &Section<'_>, report: &mut Report) -> Option<SamplerKind> {
@@ -67,30 +66,37 @@ pub(super) fn check(
     if let (PolicyKind::Population { .. }, true, Some(field)) =
         (policy, waits, section.get("sampler"))
     {
-        let problem = "expected random or sobol: members of a population neither wait for results nor run out";
+        let problem = "expected random or sobol: a population needs a sampler that neither waits for \
+             results nor runs out of configurations";
         field.wrong(problem, report);
     }
-    if let (PolicyKind::Population { .. }, Some(program), Some(field)) =
-        (policy, model.program(), section.get("policy"))
-    {
-        let problem = format!(
-            "expected another policy: it is unknown which parameters model.{program} can change during training"
-        );
-        field.wrong(problem, report);
-    }
-    Search {
+    let shaping = match (policy, model.program(), section.get("policy")) {
+        (PolicyKind::Population { .. }, Some(_), Some(field)) => {
+            immutable(section, &field, model, &space, report)
+        }
+        _ => {
+            let problem =
+                "has no effect, expected it only with PBT or PB2 on model.class or model.function";
+            section
+                .get("mutable")
+                .filter(|field| is_names(field, report))
+                .inspect(|field| field.remark(problem, report));
+            shaping(model, &space)
+        }
+    };
+    let mut search = Search {
         sampler: sampler.unwrap_or_else(|| SamplerKind::fit_for(&space, policy, trials)),
         policy,
         patience: whole("patience", EPOCHS, report),
         concurrency: whole("concurrency", CONCURRENCY, report),
-        inputs: inputs(section, policy, report),
-        shaping: shaping(model, &space),
+        shaping,
         first: section
             .get("first")
             .map_or_else(Vec::new, |field| first(&field, model, &space, report)),
-        known: Vec::new(),
-        space,
-    }
+        ..Search::new(space)
+    };
+    lag::check(section, &mut search, budget.trials.unwrap_or(0), report);
+    search
 }
 
 /// What is searched if nothing is said: what the families suggest, except what is fixed.
@@ -101,28 +107,61 @@ fn usual_space(model: &ModelSection<'_>) -> Space {
     space
 }
 
-fn shaping(model: &ModelSection<'_>, space: &Space) -> std::collections::BTreeSet<String> {
+fn is_names(field: &Field<'_>, report: &mut Report) -> bool {
+    let is_text = |item: Field<'_>| matches!(item.node.content, Content::Text(_));
+    let is_valid = field.items().next().is_some() && field.items().all(is_text);
+    if !is_valid {
+        field.wrong("expected a list of hyperparameter names", report);
+    }
+    is_valid
+}
+
+/// The hyperparameters of user code that a population leaves as they are.
+fn immutable(
+    section: &Section<'_>,
+    policy: &Field<'_>,
+    model: &ModelSection<'_>,
+    space: &Space,
+    report: &mut Report,
+) -> BTreeSet<String> {
+    match model.program() {
+        Some("command" | "worker") => policy.wrong(
+            "expected another policy: a population needs a built-in model, model.class or model.function",
+            report,
+        ),
+        Some("function") if model.fixed.get(RESUMES) != Some(&true.into()) => policy.wrong(
+            "a population continues from checkpoints, expected a function that loads them from \
+             wallaby.folder(), with model.resumes = true",
+            report,
+        ),
+        _ => {}
+    }
+    let mut kept: BTreeSet<String> = space.domains.keys().cloned().collect();
+    let Some(field) = section.get("mutable") else {
+        kept.retain(|name| !matches!(space.domains[name], Domain::Float { .. }));
+        if kept.len() == space.domains.len() {
+            let problem = "has nothing to mutate, expected a real-valued range in search.space, or search.mutable";
+            policy.remark(problem, report);
+        }
+        return kept;
+    };
+    let searched = format!("expected one of {}", Vec::from_iter(kept.clone()).join(", "));
+    let items = field.items().collect::<Vec<_>>();
+    for item in if is_names(&field, report) { items } else { Vec::new() } {
+        match item.text("the name of a hyperparameter", report) {
+            Some(name) if !space.domains.contains_key(name) => {
+                item.wrong(format!("is not searched, {searched}"), report)
+            }
+            name => kept.retain(|other| Some(other.as_str()) != name),
+        }
+    }
+    kept
+}
+
+fn shaping(model: &ModelSection<'_>, space: &Space) -> BTreeSet<String> {
     let shape = model.parameters.iter().flatten().filter(|parameter| parameter.shapes);
     let names = shape.map(|parameter| parameter.name.to_owned());
     names.filter(|name| space.domains.contains_key(name)).collect()
-}
-
-fn inputs(section: &Section<'_>, policy: PolicyKind, report: &mut Report) -> Inputs {
-    let arrives = matches!(policy, PolicyKind::Asha { .. });
-    let order = section.get("order");
-    let is_named = order.as_ref().and_then(|field| field.word(INPUTS, report));
-    let lag = section.get("lag");
-    if let (Some(field), Some(true), true) = (&order, is_named, arrives) {
-        field.wrong("expected \"arrival\" for asha; halving is its like in named order", report);
-    }
-    let is_named = is_named.unwrap_or(!arrives);
-    if let (Some(field), false) = (&lag, is_named) {
-        field.remark("has no effect where decisions rest on what has arrived", report);
-    }
-    match lag.and_then(|field| field.whole(LAGS, report)) {
-        _ if !is_named => Inputs::Arrived,
-        lag => Inputs::Named { lag: lag.unwrap_or(LAG) },
-    }
 }
 
 /// Runs and tables of trials, found from the `folder` of the file and then from everywhere.
@@ -163,7 +202,7 @@ fn config_of_program(field: &Field<'_>, space: &Space, report: &mut Report) -> C
         };
         match value_of(entry.node).filter(|value| domain.unit_of(value).is_some()) {
             Some(value) => drop(config.insert(name.to_owned(), value)),
-            None => entry.wrong("expected a value that search.space has", report),
+            None => entry.wrong("expected a value within search.space", report),
         }
     }
     config

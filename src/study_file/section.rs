@@ -2,10 +2,10 @@
 
 use super::field::Field;
 use super::mistake::UNKNOWN_KEY;
-use super::nearest::nearest;
 use super::node::{Content, Node, Origin, Table};
 use super::report::Report;
 use super::synonyms;
+use crate::format::nearest;
 
 static EMPTY: Table = Table::new();
 
@@ -26,7 +26,13 @@ pub const SECTIONS: Sections = &[
         &[
             ("path", "A file, a glob such as `data/*.csv`, a folder or a URL"),
             ("folder", "The base of relative data paths; default: the folder of the study file"),
-            ("target", "The target column, by name or 0-based index; -1 is the last column"),
+            (
+                "target",
+                "The target column, by name or 0-based index; -1 is the last column. A list of \
+                 columns implies `raw`",
+            ),
+            ("raw", "Pass the table to a class as it is, without scaling or encoding"),
+            ("weight", "With `raw`: the column of sample weights"),
             ("task", "The task; default: inferred from the target"),
             (
                 "positive",
@@ -78,9 +84,18 @@ pub const SECTIONS: Sections = &[
             ("size", "The height and width to which images are resized"),
             (
                 "partitions",
-                "Number of partitions of the training rows; default: 8, or more for large data",
+                "Number of partitions of the training rows; default: 8, fewer for small data and more for large",
             ),
-            ("format", "The file format; default: detected from the name or content"),
+            (
+                "format",
+                "The file format, or `files` to pass the files to a class unopened, as shards; \
+                 default: detected from the name or content",
+            ),
+            (
+                "replicas",
+                "With `files` or `raw`: the copies of each partition on a cluster; default: 1 for \
+                 shards that are on its nodes already, else `cluster.replicas`",
+            ),
             ("header", "Whether the first line is a header; default: inferred"),
             ("delimiter", "The field delimiter; default: inferred"),
             ("quoting", "`false` reads double quotes as ordinary characters; default: `true`"),
@@ -103,6 +118,11 @@ pub const SECTIONS: Sections = &[
             ("concurrency", "Number of concurrent trials; default: twice the slots"),
             ("space", "The hyperparameter search space"),
             ("constraints", "Constraints on hyperparameters that every configuration must satisfy"),
+            (
+                "mutable",
+                "For PBT and PB2 on your own code: the hyperparameters that may change during \
+                 training; default: all real-valued ranges",
+            ),
             ("first", "Configurations to try first; omitted hyperparameters are sampled"),
             (
                 "known",
@@ -114,7 +134,16 @@ pub const SECTIONS: Sections = &[
                 "`named`: each decision uses a fixed set of earlier results, so the search is \
                  deterministic; `arrival`: it uses whichever results have arrived",
             ),
-            ("lag", "How many of the latest trials the sampler does not wait for"),
+            (
+                "lag",
+                "How many of the latest trials an adaptive sampler does not wait for, or `slots` to keep \
+                 all slots busy; default: 3, or a sixteenth of the trials, and at least 8 with halving",
+            ),
+            (
+                "lag_rule",
+                "`growing`: the lag is at least an eighth of the trial's number, and proposals wait for \
+                 the whole initial design; default: `growing` unless `lag` is set",
+            ),
         ],
     ),
     (
@@ -189,9 +218,18 @@ pub const SECTIONS: Sections = &[
             (
                 "device",
                 "The training device: the CPU, GPUs through WebGPU or CUDA, or `auto` for the \
-                 best available",
+                 best available; on a cluster, built-in models use only nodes with the device that you name",
             ),
             ("order", "The order in which a trial visits the partitions"),
+            (
+                "numerics",
+                "`mixed` runs built-in models on all nodes of a cluster, whatever their CPU or GPU; \
+                 results are then not bit-reproducible",
+            ),
+            (
+                "speculative",
+                "Whether an unusually slow unit also starts on a second node of a cluster",
+            ),
             (
                 "memory",
                 "The run's memory limit; default: 3/4 of the container's or machine's memory",

@@ -10,7 +10,8 @@ use wallaby_core::spec::{NAME_MAX, is_name};
 pub(super) fn check(root: &Table, data: &str, report: &mut Report) -> (String, u64) {
     let section = Section::of(root, "study", report);
     section.refuse_unknown(report);
-    let expected = format!("a name of at most {NAME_MAX} of a to z, A to Z, 0 to 9, - and _");
+    let expected =
+        format!("a name of at most {NAME_MAX} characters from a to z, A to Z, 0 to 9, - and _");
     let name = match section.get("name") {
         Some(field) => name_of(&field, &expected, report).unwrap_or_default(),
         None => name_after(data),

@@ -6,9 +6,9 @@ mod runs;
 mod server;
 
 use super::validated;
-use crate::progress::Progress;
-use crate::results::BEST;
-use crate::run_folder::RunFolder;
+use crate::report::progress::Progress;
+use crate::run::folder::RunFolder;
+use crate::run::results::BEST;
 use keys::Keys;
 use runs::Runs;
 use server::{Failure, Server};

@@ -3,7 +3,7 @@
 use super::event_file::Message;
 use super::{retell, validated};
 use crate::error::Error;
-use crate::progress::Progress;
+use crate::report::progress::Progress;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! Posts to a webhook that a run has ended, paused or failed, in the form that its service accepts.
 
 use crate::error::Error;
-use crate::progress::{number, pause_words};
+use crate::format::text::{number, pause_words};
 use serde_json::{Value as Json, json};
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};

@@ -1,80 +1,91 @@
-//! The interface of the cluster for users: what their command line asks here is answered by a node, if they may.
+//! Proxies the cluster's internal API for users who have logged in with a token.
 
 use super::Site;
-use super::guard::Visitor;
 use super::problem::Problem;
+use crate::api::roles::Operation;
 use crate::cluster::client::BODY_BYTES_MAX;
+use crate::error::Error;
+use crate::service::Service;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode};
+use axum::http::Method;
 use axum::response::Response;
 use axum::routing::any;
 use axum::{Extension, Router};
-use wallaby_core::cluster::user::Rights;
 use wallaby_core::encoding::decode;
 use wallaby_core::record::Creation;
 use wallaby_train::program::FOLDER;
 
 pub(super) fn router() -> Router<Site> {
-    Router::new().route("/v1/{*path}", any(pass_on))
+    Router::new().route("/v1/{*path}", any(proxy))
 }
 
-async fn pass_on(
+async fn proxy(
     State(site): State<Site>,
-    Extension(visitor): Extension<Visitor>,
-    request: Request,
+    Extension(service): Extension<Service>,
+    mut request: Request,
 ) -> Result<Response, Problem> {
-    let nothing = || Problem::not_found("there is nothing at this address".to_owned());
-    let cluster = site.cluster.filter(|_| site.is_node).ok_or_else(nothing)?;
-    let needed = rights(request.method(), request.uri().path()).ok_or_else(nothing)?;
-    if visitor.rights < needed {
-        let words = format!("expected a user with the role {needed}");
-        return Err(Problem::new(StatusCode::FORBIDDEN, words));
+    let operation = operation(request.method(), request.uri().path()).filter(|_| service.is_node());
+    let client = service.client(operation.ok_or_else(Problem::no_endpoint)?)?;
+    let is_submission = request.uri().path() == "/v1/studies" && request.method() == Method::POST;
+    if is_submission
+        && !site.isolates_programs
+        && let Err(denied) = service.caller().authorize(Operation::SubmitUnisolatedCode)
+    {
+        let (parts, body) = request.into_parts();
+        let invalid = |error: String| Error::Usage(format!("invalid study: {error}"));
+        let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|it| invalid(it.to_string()))?;
+        let creation: Creation = decode(&body).map_err(|it| invalid(it.to_string()))?;
+        if creation.spec.models.0.iter().any(|model| model.contains_key(FOLDER)) {
+            let why = "these nodes do not run user code under separate accounts";
+            return Err(Error::Forbidden(format!("{why}: {denied}")).into());
+        }
+        request = Request::from_parts(parts, Body::from(body));
     }
-    let is_new_study = request.uri().path() == "/v1/studies" && request.method() == Method::POST;
-    let may_run_programs = visitor.rights >= Rights::Admin || cluster.keeps_programs_apart;
-    let request = match is_new_study && !may_run_programs {
-        true => without_programs(request).await?,
-        false => request,
-    };
-    Ok(cluster.client.pass_on(visitor.name.as_deref().unwrap_or_default(), request).await)
+    Ok(client.pass_on(request).await)
 }
 
-/// Refuses a study whose programs could read what the node can read, such as the cluster's secret.
-async fn without_programs(request: Request) -> Result<Request, Problem> {
-    let (parts, body) = request.into_parts();
-    let wrong = |error: String| Problem::new(StatusCode::BAD_REQUEST, error);
-    let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|error| wrong(error.to_string()))?;
-    let creation: Creation = decode(&body).map_err(|error| wrong(format!("no study: {error}")))?;
-    if creation.spec.models.0.iter().any(|model| model.contains_key(FOLDER)) {
-        let words = "a study with programs: expected a user with the role admin, or nodes that run as root \
-                     and give programs users of their own";
-        return Err(Problem::new(StatusCode::FORBIDDEN, words.to_owned()));
-    }
-    Ok(Request::from_parts(parts, Body::from(body)))
-}
-
-/// What somebody must be allowed to; `None` for what only nodes ask each other.
-fn rights(method: &Method, path: &str) -> Option<Rights> {
-    let is_question = method == Method::GET;
-    if path.ends_with("/told") {
-        return None;
-    }
-    match path.split('/').nth(2)? {
-        "hello" | "nodes" | "members" | "events" | "studies" if is_question => Some(Rights::Viewer),
-        "studies" | "blobs" => Some(Rights::User),
-        "nodes" | "members" | "users" | "backup" => Some(Rights::Admin),
-        _ => None,
-    }
+/// The operation behind an internal route; `None` for those that only nodes call.
+fn operation(method: &Method, path: &str) -> Option<Operation> {
+    use Operation::*;
+    let segments: Vec<&str> = path.split('/').skip(2).collect();
+    Some(match (method.as_str(), segments.as_slice()) {
+        ("GET", ["hello" | "nodes"]) => ListNodes,
+        ("GET", ["members"]) => ListMembers,
+        ("GET", ["events"]) => ListEvents,
+        ("GET", ["users"]) => ListUsers,
+        ("GET", ["backup"]) => BackUp,
+        ("GET", ["studies", ..]) => ShowStudy,
+        ("POST", ["studies"] | ["studies", "plan"] | ["nodes", _, "shards"]) => BeginStudy,
+        ("DELETE", ["studies", _]) => DeleteStudy,
+        (_, ["studies", _, "pause"]) => PauseStudy,
+        (_, ["studies", _, "resume"]) => ResumeStudy,
+        (_, ["studies", _, "cancel"]) => CancelStudy,
+        (_, ["studies", _, "budget"]) => ExtendStudy,
+        (_, ["studies", _, "trials"]) => TryConfiguration,
+        (_, ["studies", _, "retry"]) => RetryTrials,
+        (_, ["studies", _, "label"]) => LabelStudy,
+        (_, ["studies", _, "priority"]) => PrioritiseStudy,
+        (_, ["blobs", _]) => TransferBlobs,
+        (_, ["nodes", _, "drain"]) => DrainNode,
+        (_, ["members", "voters"]) => SetVoters,
+        (_, ["members", _, "promote"]) => PromoteMember,
+        (_, ["members", _, "demote"]) => DemoteMember,
+        (_, ["members", _, "remove"]) => RemoveMember,
+        ("PUT", ["users", _]) => AddUser,
+        ("DELETE", ["users", _]) => RemoveUser,
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use wallaby_core::cluster::user::Rights;
 
     #[test]
     fn users_change_studies_and_admins_the_cluster_and_nobody_its_journal() {
-        let of = |method, path| rights(&method, path);
+        let of = |method, path| operation(&method, path).and_then(Operation::role);
         assert_eq!(of(Method::GET, "/v1/studies/digits/records"), Some(Rights::Viewer));
         assert_eq!(of(Method::POST, "/v1/studies"), Some(Rights::User));
         assert_eq!(of(Method::GET, "/v1/blobs/00"), Some(Rights::User));

@@ -1,10 +1,11 @@
 //! Files that a browser sends, as data for a study.
 
 use super::Site;
-use super::guard::Visitor;
 use super::problem::Problem;
+use crate::api::roles::Operation;
+use crate::service::Service;
 use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, Path as Segment, State};
+use axum::extract::{DefaultBodyLimit, Path as Segment};
 use axum::http::StatusCode;
 use axum::response::Json;
 use axum::routing::post;
@@ -16,7 +17,6 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 use tokio::task::block_in_place;
-use wallaby_core::cluster::user::Rights;
 
 /// Their folder among the runs.
 pub(super) const FOLDER: &str = "files";
@@ -45,26 +45,25 @@ pub(super) fn router() -> Router<Site> {
 
 /// Keeps a file under its content, so that a study never finds another one in its place.
 async fn keep(
-    State(site): State<Site>,
     Segment(name): Segment<String>,
-    Extension(visitor): Extension<Visitor>,
+    Extension(service): Extension<Service>,
     mut body: Body,
 ) -> Result<Json<Uploaded>, Problem> {
+    service.caller().authorize(Operation::UploadData)?;
+    let folder = service.workspace().join(FOLDER);
     let failed = |error: std::io::Error| {
-        let words = format!("{}: {error}", site.runs.display());
+        let words = format!("{}: {error}", folder.display());
         Problem::new(StatusCode::INSUFFICIENT_STORAGE, words)
     };
     let is_name = Path::new(&name).file_name().is_some_and(|last| last == name.as_str());
     if !is_name || name.contains('\0') || name.len() > NAME_BYTES_MAX {
-        return Err(Problem::not_found(format!("{name:?}: expected the name of a file")));
+        return Err(Problem::new(
+            StatusCode::NOT_FOUND,
+            format!("{name:?}: expected the name of a file"),
+        ));
     }
-    if visitor.rights < Rights::User {
-        let words = format!("expected a user with the role {}", Rights::User);
-        return Err(Problem::new(StatusCode::FORBIDDEN, words));
-    }
-    let folder = site.runs.join(FOLDER);
     std::fs::create_dir_all(&folder).map_err(failed)?;
-    if site.is_node {
+    if service.is_node() {
         block_in_place(|| remove_old(&folder));
     }
     let mut file = tempfile::NamedTempFile::new_in(&folder).map_err(failed)?;
@@ -74,8 +73,8 @@ async fn keep(
             frame.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.to_string()))?;
         if let Ok(bytes) = frame.into_data() {
             length += bytes.len();
-            if site.is_node && length > NODE_BYTES_MAX {
-                let words = "expected at most 4 GB; `wallaby submit` brings larger data";
+            if service.is_node() && length > NODE_BYTES_MAX {
+                let words = "expected at most 4 GB; `wallaby submit` uploads larger data";
                 return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, words.to_owned()));
             }
             // Others are answered meanwhile, however slow the disk is.

@@ -2,9 +2,12 @@
 //! printed, from this computer. To those of a node: users of its cluster, with their tokens. Never a page of
 //! others that the same browser shows.
 
-use super::Served;
 use super::problem::Problem;
+use super::{Served, files};
+use crate::api::roles::Caller;
 use crate::cluster::Client;
+use crate::error::Error;
+use crate::service::{Service, new_token};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
@@ -18,8 +21,6 @@ use wallaby_core::cluster::user::{Rights, User};
 use wallaby_core::ids::{Digest, Moment};
 
 const LOGIN: &str = include_str!("pages/login.html");
-
-const BYTES: usize = 24;
 
 /// For how long it is believed who the users are.
 const KNOWN: Duration = Duration::from_secs(2);
@@ -35,10 +36,10 @@ const SESSION: Duration = Duration::from_secs(12 * 3600);
 
 /// Who asks.
 #[derive(Debug, Clone)]
-pub(super) struct Visitor {
+struct Visitor {
     /// The name of a user of the cluster.
-    pub(super) name: Option<String>,
-    pub(super) rights: Rights,
+    name: Option<String>,
+    rights: Rights,
     /// When a login ends that another node has passed on.
     session_end: Option<Moment>,
 }
@@ -50,6 +51,8 @@ pub(super) struct Guard {
     /// Whether what is sent is encrypted.
     encrypts: bool,
     keys: Arc<Keys>,
+    /// Acts for the owner; each request gets one for its caller.
+    pub(super) service: Service,
 }
 
 enum Keys {
@@ -61,31 +64,24 @@ enum Keys {
     },
     /// Those of the users of a cluster, and when they were asked for.
     Users {
-        client: Arc<Client>,
+        client: Box<Client>,
         known: Mutex<(Option<Instant>, BTreeMap<String, User>)>,
         sessions: Sessions,
     },
 }
 
-/// Too long to be guessed.
-pub(crate) fn new_token() -> Result<String, getrandom::Error> {
-    let mut bytes = [0; BYTES];
-    getrandom::fill(&mut bytes)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
-}
-
 impl Guard {
     /// For whoever starts the pages.
-    pub(super) fn own(port: u16) -> Result<Self, getrandom::Error> {
+    pub(super) fn own(port: u16, service: Service) -> Result<Self, Error> {
         let keys = Keys::Own { token: new_token()?, once: Mutex::new(Some(new_token()?)) };
-        Ok(Self { port, encrypts: false, keys: Arc::new(keys) })
+        Ok(Self { port, encrypts: false, keys: Arc::new(keys), service })
     }
 
     /// For the users of a cluster.
-    pub(super) fn of_users(port: u16, encrypts: bool, cluster: &Served) -> Self {
-        let (client, known) = (Arc::clone(&cluster.client), Mutex::default());
+    pub(super) fn of_users(port: u16, encrypts: bool, cluster: Served, service: Service) -> Self {
+        let (client, known) = (Box::new(cluster.client), Mutex::default());
         let keys = Keys::Users { client, known, sessions: Sessions(cluster.session_key) };
-        Self { port, encrypts, keys: Arc::new(keys) }
+        Self { port, encrypts, keys: Arc::new(keys), service }
     }
 
     /// With the token, which the browser then keeps.
@@ -289,16 +285,17 @@ pub(super) async fn check(
                 return Ok((StatusCode::NO_CONTENT, [kept]).into_response());
             }
             "/session" => {
-                let nonce = new_token().map_err(|error| {
-                    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
-                })?;
+                let nonce = new_token()?;
                 let (session, answer) = (guard.session(&visitor, HANDOVER), guard.answer(&nonce));
                 let told = json!({"session": session, "nonce": nonce, "answer": answer});
                 return Ok(Json(told).into_response());
             }
             _ => {}
         }
-        request.extensions_mut().insert(visitor);
+        let uploads = guard.service.workspace().join(files::FOLDER);
+        let user = |name| Caller::User { name, role: visitor.rights, uploads };
+        let caller = visitor.name.map_or(Caller::Owner, user);
+        request.extensions_mut().insert(guard.service.on_behalf_of(caller));
         return Ok(with_policy(next.run(request).await));
     }
     let query = uri.query().unwrap_or_default();
@@ -314,7 +311,7 @@ pub(super) async fn check(
         return Ok(with_policy(Html(LOGIN).into_response()));
     }
     if has_token && !guard.knows_users() {
-        let words = "the cluster has no leader, so this node cannot tell whose token this is";
+        let words = "the cluster has no leader, so this node cannot verify the token";
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, words.to_owned()));
     }
     let words = match &*guard.keys {

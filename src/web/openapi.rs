@@ -1,132 +1,142 @@
-//! All calls for programs, as OpenAPI 3.1 describes such things. What they answer is described by the
-//! types that commands print.
+//! The OpenAPI 3.1 document, derived from the types that the routes take and return.
 
-use super::answers::Said;
-use super::call::{Answer, Call};
-use super::calls::CALLS;
-use super::field::Field;
-use super::files::Uploaded;
-use super::problem::Details;
-use super::written::REMARKS;
-use super::{changes, files};
+use super::changes;
+use super::files::{self, Uploaded};
+use super::problem::Problem;
+use super::reply::{JSON, Reply, binary, content};
+use super::rest::IDEMPOTENCY_KEY;
+use crate::api::roles::Operation;
+use axum::Json;
 use schemars::generate::SchemaSettings;
-use schemars::{Schema, SchemaGenerator};
-use serde_json::{Map, Value, json};
-use wallaby_core::cluster::user::Rights;
+use schemars::transform::RecursiveTransform;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde_json::{Value, json};
 
-const JSON: &str = "application/json";
-
-const BYTES: &str = "application/octet-stream";
-
-/// All of it.
-pub(super) fn description() -> Value {
-    let mut settings = SchemaSettings::draft2020_12().for_serialize().with_transform(plain_words);
-    settings.definitions_path = "/components/schemas".into();
-    let mut document = Document { paths: json!({}), types: settings.into_generator() };
-    CALLS.iter().for_each(|call| document.add_call(call));
-    document.add_upload();
-    document.add_changes("followStudies", changes::OF_ALL, "any study or the cluster");
-    document.add_changes("followStudy", changes::OF_ONE, "a study");
-    json!({
-        "openapi": "3.1.0",
-        "info": {"title": "Wallaby", "version": env!("CARGO_PKG_VERSION")},
-        "servers": [{"url": "/api/v1"}],
-        "security": [{"token": []}],
-        "paths": document.paths,
-        "components": {
-            "schemas": document.types.take_definitions(true),
-            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
-        },
-    })
-}
-
-struct Document {
+pub(super) struct Document {
     paths: Value,
-    /// Collects the types that `paths` names.
+    /// Collects the response types.
     types: SchemaGenerator,
 }
 
 impl Document {
-    fn add_call(&mut self, call: &Call) {
-        let answer = match call.answer {
-            Answer::Json(schema) | Answer::Lines(schema) => content(JSON, schema(&mut self.types)),
-            Answer::Said | Answer::Begun => content(JSON, self.types.subschema_for::<Said>()),
-            Answer::Text => content("text/plain", json!({"type": "string"})),
-            Answer::File | Answer::Written => content(BYTES, binary()),
-        };
-        let mut operation = self.operation(call.name, call.about, call.rights(), answer);
-        if matches!(call.answer, Answer::Written) {
-            let header =
-                json!({"description": "What the archive omits", "schema": {"type": "string"}});
-            operation["responses"]["200"]["headers"][REMARKS] = header;
+    pub(super) fn new() -> Self {
+        let mut settings =
+            SchemaSettings::draft2020_12().for_serialize().with_transform(plain_enum);
+        settings.definitions_path = "/components/schemas".into();
+        Self { paths: json!({}), types: settings.into_generator() }
+    }
+
+    pub(super) fn add_get<Q: JsonSchema, R: Reply>(
+        &mut self,
+        operation: Operation,
+        path: &str,
+        summary: &str,
+    ) {
+        let (fields, response) =
+            (request_schema::<Q>()["properties"].take(), R::describe(&mut self.types));
+        let parameters = fields.as_object().into_iter().flatten().map(query_parameter).collect();
+        self.add("get", operation, path, summary, response)["parameters"] = parameters;
+    }
+
+    pub(super) fn add_post<Q: JsonSchema, R: Reply>(
+        &mut self,
+        operation: Operation,
+        path: &str,
+        summary: &str,
+    ) {
+        let (schema, response) = (request_schema::<Q>(), R::describe(&mut self.types));
+        let described = self.add("post", operation, path, summary, response);
+        if matches!(operation, Operation::ExtendStudy | Operation::TryConfiguration) {
+            let description =
+                "Any unique string. Repeating a request with the same key applies it once.";
+            described["parameters"] = json!([
+                {"name": IDEMPOTENCY_KEY, "in": "header", "description": description, "schema": {"type": "string"}}
+            ]);
         }
-        if call.is_question {
-            operation["parameters"] = call.fields.iter().map(in_query).collect();
-        } else if !call.fields.is_empty() {
-            operation["requestBody"] = body(call.fields);
+        if schema.get("properties").is_some() {
+            let is_required = schema.get("required").is_some();
+            described["requestBody"] = content(JSON, schema);
+            described["requestBody"]["required"] = is_required.into();
         }
-        self.add(call.path, if call.is_question { "get" } else { "post" }, operation);
     }
 
-    fn add_upload(&mut self) {
-        let answer = content(JSON, self.types.subschema_for::<Uploaded>());
-        let about = "Uploads a data file for use in studies";
-        let mut operation = self.operation("uploadData", about, Rights::User, answer);
-        operation["requestBody"] = json!({"content": content(BYTES, binary())});
-        self.add(files::PATH, "post", operation);
-    }
-
-    fn add_changes(&mut self, name: &str, path: &str, of: &str) {
-        let about = format!(
-            "Server-sent events: `change` on connection, whenever {of} changes, and every few \
-             seconds; `end` when the server shuts down"
-        );
-        let answer = content("text/event-stream", json!({"type": "string"}));
-        let operation = self.operation(name, &about, Rights::Viewer, answer);
-        self.add(path, "get", operation);
-    }
-
-    fn operation(&mut self, name: &str, about: &str, rights: Rights, answer: Value) -> Value {
+    /// Adds the routes that stream, and returns the document.
+    pub(super) fn finish(mut self) -> Value {
+        let uploaded = Json::<Uploaded>::describe(&mut self.types);
+        let summary = "Uploads a data file for use in studies";
+        self.add("post", Operation::UploadData, files::PATH, summary, uploaded)["requestBody"] =
+            binary();
+        for (operation, path, subject) in [
+            (Operation::FollowStudies, changes::OF_ALL, "any study or the cluster"),
+            (Operation::FollowStudy, changes::OF_ONE, "a study"),
+        ] {
+            let summary = format!(
+                "Server-sent events: `change` on connection, whenever {subject} changes, and every \
+                 few seconds; `end` when the server shuts down"
+            );
+            let events = content("text/event-stream", json!({"type": "string"}));
+            self.add("get", operation, path, &summary, events);
+        }
         json!({
-            "operationId": name, "summary": about,
-            "description": format!("On a node, requires at least the role `{rights}`."),
-            "responses": {
-                "200": {"description": about, "content": answer},
-                "default": {
-                    "description": "An error, with the same message as on the command line",
-                    "content": content("application/problem+json", self.types.subschema_for::<Details>()),
-                },
+            "openapi": "3.1.0",
+            "info": {"title": "Wallaby", "version": env!("CARGO_PKG_VERSION")},
+            "servers": [{"url": "/api/v1"}],
+            "security": [{"token": []}],
+            "paths": self.paths,
+            "components": {
+                "schemas": self.types.take_definitions(true),
+                "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
             },
         })
     }
 
-    fn add(&mut self, path: &str, method: &str, operation: Value) {
+    fn add(
+        &mut self,
+        method: &str,
+        operation: Operation,
+        path: &str,
+        summary: &str,
+        mut success: Value,
+    ) -> &mut Value {
+        let mut id = format!("{operation:?}");
+        id[..1].make_ascii_lowercase();
+        let description = match operation.role() {
+            Some(role) => format!("On a node, requires at least the role `{role}`."),
+            None => "Not available on a node.".to_owned(),
+        };
+        let mut failure =
+            content("application/problem+json", self.types.subschema_for::<Problem>());
+        failure["description"] = "An error, with the same message as on the command line".into();
+        success["description"] = summary.into();
         let names = path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-        self.paths[path]["parameters"] = names.map(in_path).collect();
-        self.paths[path][method] = operation;
+        self.paths[path]["parameters"] = names.map(path_parameter).collect();
+        self.paths[path][method] = json!({
+            "operationId": id, "summary": summary, "description": description,
+            "responses": {"200": success, "default": failure},
+        });
+        &mut self.paths[path][method]
     }
 }
 
-/// Makes an `enum` of a choice of words that each have a comment: generators of clients know only that.
-fn plain_words(schema: &mut Schema) {
+fn request_schema<Q: JsonSchema>() -> Value {
+    let mut settings =
+        SchemaSettings::draft2020_12().with_transform(RecursiveTransform(plain_enum));
+    (settings.inline_subschemas, settings.meta_schema) = (true, None);
+    settings.into_generator().into_root_schema_for::<Q>().into()
+}
+
+/// Turns a choice of documented constants into an `enum`, which client generators understand.
+fn plain_enum(schema: &mut Schema) {
     let Some(Value::Array(choices)) = schema.get("oneOf") else { return };
-    let words: Option<Value> = choices.iter().map(|choice| choice.get("const").cloned()).collect();
-    if let Some(words) = words {
+    let values: Option<Value> = choices.iter().map(|choice| choice.get("const").cloned()).collect();
+    if let Some(values) = values {
         schema.remove("oneOf");
         schema.insert("type".to_owned(), "string".into());
-        schema.insert("enum".to_owned(), words);
+        schema.insert("enum".to_owned(), values);
     }
 }
 
-fn content(kind: &str, schema: impl Into<Value>) -> Value {
-    json!({kind: {"schema": schema.into()}})
-}
-
-fn binary() -> Value {
-    json!({"type": "string", "format": "binary"})
-}
-
-fn in_path(name: &str) -> Value {
+fn path_parameter(name: &str) -> Value {
     let schema = match name {
         "study" | "node" | "user" | "name" => json!({"type": "string", "minLength": 1}),
         "priority" => json!({"type": "integer", "minimum": 1, "maximum": 100}),
@@ -135,27 +145,11 @@ fn in_path(name: &str) -> Value {
     json!({"name": name, "in": "path", "required": true, "schema": schema})
 }
 
-fn in_query(field: &Field) -> Value {
-    json!({"name": field.name, "in": "query", "description": field.about, "schema": field.schema()})
-}
-
-fn body(fields: &[Field]) -> Value {
-    let all: Map<_, _> = fields.iter().map(|it| (it.name.to_owned(), it.schema())).collect();
-    let needed: Vec<&str> = fields.iter().filter(|it| it.is_needed()).map(|it| it.name).collect();
-    let schema = json!({
-        "type": "object", "properties": all, "required": needed, "additionalProperties": false,
-    });
-    json!({"required": !needed.is_empty(), "content": content(JSON, schema)})
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_choice_of_words_is_a_plain_enum() {
-        let rights = &description()["components"]["schemas"]["Rights"];
-        assert_eq!(rights["enum"], json!(["viewer", "user", "admin"]));
-        assert_eq!(rights.get("oneOf"), None);
+fn query_parameter((name, field): (&String, &Value)) -> Value {
+    // A query string has no null: an optional parameter is omitted.
+    let mut schema = json!({"type": field["type"].get(0).unwrap_or(&field["type"])});
+    if let Some(values) = field.get("enum") {
+        schema["enum"] = values.clone();
     }
+    json!({"name": name, "in": "query", "description": field["description"], "schema": schema})
 }

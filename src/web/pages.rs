@@ -1,11 +1,12 @@
 //! The pages and their scripts. What a page shows of a study comes from the interface for programs.
 
 use super::Site;
-use super::guard::Visitor;
-use super::problem::Problem;
-use crate::report;
+use crate::report::html;
+use crate::service::Service;
+use axum::Extension;
 use axum::Router;
-use axum::extract::{FromRequestParts, Path, State};
+use axum::extract::rejection::ExtensionRejection;
+use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -36,8 +37,8 @@ pub(super) fn router() -> Router<Site> {
         .route("/studies/{study}", get(study))
         .route("/pages.css", get(|| async { ([(header::CONTENT_TYPE, "text/css")], STYLE) }))
         .route("/common.js", get(|| async { script(COMMON.to_owned()) }))
-        .route("/figures.js", get(|| async { script(report::scripts()) }))
-        .route("/library.js", get(|| async { script(report::LIBRARY.to_owned()) }))
+        .route("/figures.js", get(|| async { script(html::scripts()) }))
+        .route("/library.js", get(|| async { script(html::LIBRARY.to_owned()) }))
 }
 
 /// A page of the frame, with what it is about and its script.
@@ -45,9 +46,9 @@ fn page(about: &About, (content, script): (&str, &str)) -> Html<String> {
     let parts = [
         ("/common.js", &*address("common", COMMON)),
         ("<!--content-->", content),
-        ("/*style*/", report::STYLE),
+        ("/*style*/", html::STYLE),
         ("/*script*/", script),
-        ("/library.js", &*address("library", report::LIBRARY)),
+        ("/library.js", &*address("library", html::LIBRARY)),
         ("<!--look-->", LOOK),
         ("<!--about-->", &about.0),
     ];
@@ -55,34 +56,41 @@ fn page(about: &About, (content, script): (&str, &str)) -> Html<String> {
 }
 
 /// The report, which goes on to change, and with which the study is steered.
-async fn study(State(site): State<Site>, Path(name): Path<String>, about: About) -> Response {
-    if site.study(&name).is_err() {
+async fn study(
+    Extension(service): Extension<Service>,
+    Path(name): Path<String>,
+    about: About,
+) -> Response {
+    if service.resolve(&name).is_err() {
         return (StatusCode::NOT_FOUND, page(&about, (NO_STUDY, ""))).into_response();
     }
     let About(about) = about;
     // The page asks for the study while the browser reads the library.
-    let library = address("library", report::LIBRARY);
-    let (common, figures) = (address("common", COMMON), address("figures", &report::scripts()));
+    let library = address("library", html::LIBRARY);
+    let (common, figures) = (address("common", COMMON), address("figures", &html::scripts()));
     let scripts = format!(
         "<script async id=\"library\" src=\"{library}\"></script>\n<script src=\"{common}\"></script>\n\
          <script src=\"{figures}\"></script>\n"
     );
-    Html(report::page(&format!("{LOOK}\n{about}\n{scripts}"), "{}", STUDY)).into_response()
+    Html(html::page(&format!("{LOOK}\n{about}\n{scripts}"), "{}", STUDY)).into_response()
 }
 
 /// Tells the scripts of a page what there is, and who looks at it.
 struct About(String);
 
 impl FromRequestParts<Site> for About {
-    type Rejection = Problem;
+    type Rejection = ExtensionRejection;
 
-    async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<Self, Problem> {
-        let visitor = parts.extensions.get::<Visitor>();
+    async fn from_request_parts(
+        parts: &mut Parts,
+        site: &Site,
+    ) -> Result<Self, ExtensionRejection> {
+        let Extension(service) = Extension::<Service>::from_request_parts(parts, site).await?;
         let facts = json!({
-            "cluster": if site.cluster.is_some() { "yes" } else { "no" },
-            "node": if site.is_node { "yes" } else { "no" },
-            "rights": visitor.map(|visitor| visitor.rights),
-            "user": visitor.and_then(|visitor| visitor.name.as_deref()).unwrap_or_default(),
+            "cluster": if service.has_cluster() { "yes" } else { "no" },
+            "node": if service.is_node() { "yes" } else { "no" },
+            "rights": service.caller().role(),
+            "user": service.caller().name().unwrap_or_default(),
         });
         // Names of users have no letters that could end a script.
         Ok(Self(format!(

@@ -81,7 +81,7 @@ pub(super) fn cluster(args: &ClusterBenchArgs, registry: &Registry) -> Outcome {
 
 mod shown {
     use super::Row;
-    use crate::table::aligned;
+    use crate::format::table::aligned;
     use serde_json::{Value as Json, json};
 
     pub(super) fn json(rows: &[Row]) -> String {

@@ -19,6 +19,7 @@ pub(super) struct Quartiles {
     pub(super) low: f64,
     pub(super) median: f64,
     pub(super) high: f64,
+    pub(super) mean: f64,
 }
 
 impl Quartiles {
@@ -30,7 +31,8 @@ impl Quartiles {
             let (below, above) = (near(place.floor()), near(place.ceil()));
             if below == above { below } else { below + (above - below) * place.fract() }
         };
-        Self { low: at(0.25), median: at(0.5), high: at(0.75) }
+        let mean = values.iter().sum::<f64>() / values.len() as f64;
+        Self { low: at(0.25), median: at(0.5), high: at(0.75), mean }
     }
 }
 
@@ -38,7 +40,8 @@ impl Quartiles {
 pub(super) struct Search {
     pub(super) sampler: SamplerKind,
     pub(super) trials: usize,
-    pub(super) under_way: usize,
+    /// `None` for the default lag rule.
+    pub(super) under_way: Option<usize>,
     pub(super) seeds: u64,
 }
 
@@ -48,7 +51,10 @@ impl Search {
         let seeds: Vec<u64> = (0..self.seeds).collect();
         let runs = in_parallel(&seeds, |seed| {
             let began = Instant::now();
-            let regrets = problem.regrets(self.sampler, self.trials, self.under_way, *seed);
+            let regrets = match self.under_way {
+                Some(under_way) => problem.regrets(self.sampler, self.trials, under_way, *seed),
+                None => problem.default_regrets(self.sampler, self.trials, *seed),
+            };
             let regret = regrets.last().copied().unwrap_or(f64::NAN);
             (regret, began.elapsed().as_secs_f64() * 1e3 / regrets.len().max(1) as f64)
         });
@@ -154,7 +160,7 @@ mod tests {
     fn a_search_that_learns_finds_more() {
         let problem = &Problem::all()[0];
         let regret = |sampler| {
-            let search = Search { sampler, trials: 60, under_way: 1, seeds: 6 };
+            let search = Search { sampler, trials: 60, under_way: Some(1), seeds: 6 };
             search.run(problem).0.median
         };
         assert!(regret(SamplerKind::Tpe) < regret(SamplerKind::Random));

@@ -38,13 +38,19 @@ pub(super) struct ScheduleArgs {
     /// Number of data partitions; each is on 1/N of the nodes, at least two
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     partitions: u32,
+    /// Put each partition on this many nodes instead
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    replicas: Option<u32>,
+    /// The simulated time of a hop; a training unit takes 1,000
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(..=1_000_000))]
+    hop_millis: u64,
     /// Stop after this many units
     #[arg(long, value_name = "N", default_value_t = u64::MAX, hide_default_value = true)]
     units: u64,
     /// Instead, measure the makespan relative to its lower bound, max(busiest slot, longest trial),
     /// over N random draws
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000))]
-    #[arg(conflicts_with_all = ["scale", "nodes", "slots", "trials", "under_way", "partitions", "units"])]
+    #[arg(conflicts_with_all = ["scale", "nodes", "slots", "trials", "under_way", "partitions", "replicas", "hop_millis", "units"])]
     draws: Option<u64>,
     /// Print JSON
     #[arg(long)]
@@ -59,6 +65,7 @@ struct Measured {
     /// The time that all of it took, the simulated cluster included.
     elapsed: Duration,
     megabytes: Option<f64>,
+    simulated: Duration,
 }
 
 pub(super) fn schedule(args: &ScheduleArgs) -> Outcome {
@@ -75,16 +82,16 @@ pub(super) fn schedule(args: &ScheduleArgs) -> Outcome {
         under_way: args.under_way,
         partitions: args.partitions,
         // At least two, as in a cluster.
-        replicas: (nodes / args.partitions).clamp(2, nodes.max(2)),
+        replicas: args.replicas.unwrap_or((nodes / args.partitions).clamp(2, nodes.max(2))),
     };
-    let measured = measure(case, args.units);
+    let measured = measure(case, args.hop_millis, args.units);
     show(&if args.json { format!("{:#}\n", measured.as_json()) } else { measured.to_string() });
     Ok(Code::Done)
 }
 
-fn measure(case: Case, units_max: u64) -> Measured {
+fn measure(case: Case, hop_millis: u64, units_max: u64) -> Measured {
     let (began, mut times) = (Instant::now(), Times::default());
-    let mut world = World::new(&case);
+    let mut world = World::new(&case).with_copy_millis(hop_millis);
     while world.units() < units_max
         && let Some(event) = world.next_event()
     {
@@ -94,7 +101,8 @@ fn measure(case: Case, units_max: u64) -> Measured {
         world.carry_out();
     }
     let megabytes = resident_megabytes();
-    Measured { case, times, units: world.units(), elapsed: began.elapsed(), megabytes }
+    let simulated = Duration::from_millis(world.now().0);
+    Measured { case, times, units: world.units(), elapsed: began.elapsed(), megabytes, simulated }
 }
 
 /// What this process holds in memory (10⁶ bytes), where the system has a file that tells it.
@@ -121,6 +129,7 @@ impl Measured {
             "max_us": self.times.max.as_secs_f64() * 1e6,
             "units": self.units, "units_per_second": self.a_second(self.units),
             "seconds": self.elapsed.as_secs_f64(), "memory_mb": self.megabytes,
+            "simulated_seconds": self.simulated.as_secs_f64(),
         })
     }
 }
@@ -203,9 +212,9 @@ mod tests {
     fn a_small_cluster_is_measured_to_the_end_of_its_study() {
         let (nodes, slots, trials, under_way) = (4, 2, 20, None);
         let case = Case { nodes, slots, trials, under_way, partitions: 3, replicas: 2 };
-        let measured = measure(case, u64::MAX);
+        let measured = measure(case, 10, u64::MAX);
         assert_eq!(measured.units, 20 * 4);
         assert!(measured.times.count >= 80, "{}", measured.times.count);
-        assert_eq!(measure(case, 30).units, 30);
+        assert_eq!(measure(case, 10, 30).units, 30);
     }
 }

@@ -73,6 +73,9 @@ pub(super) struct SearchArgs {
     /// Concurrent trials: how many are sampled before the first has a result
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     under_way: u32,
+    /// Let proposals see the results that they see in a study without search.lag
+    #[arg(long, conflicts_with = "under_way")]
+    default_lag: bool,
     /// A policy to measure, on learning curves only; may be repeated [default: all]
     #[arg(long, value_name = "NAME", value_parser = one_of(&POLICIES), requires = "tables")]
     policy: Vec<Named<PolicyKind>>,
@@ -159,7 +162,7 @@ impl SearchArgs {
         ));
         for problem in problems {
             for (name, sampler) in self.samplers(&["random", "tpe", "gp"]) {
-                let under_way = self.under_way as usize;
+                let under_way = (!self.default_lag).then_some(self.under_way as usize);
                 let (regret, millis) = Search { sampler, trials, under_way, seeds }.run(problem);
                 let line = format!("{:28}  {name:7}  {regret}  {millis:9.3} ms", problem.name);
                 let about = json!({
@@ -226,7 +229,7 @@ impl SearchArgs {
 }
 
 fn as_json(regret: &Quartiles) -> Json {
-    json!({ "q1": regret.low, "median": regret.median, "q3": regret.high })
+    json!({ "q1": regret.low, "median": regret.median, "q3": regret.high, "mean": regret.mean })
 }
 
 impl std::fmt::Display for Quartiles {

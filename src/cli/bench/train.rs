@@ -2,8 +2,8 @@
 
 use super::{Outcome, show};
 use crate::error::{Code, Error};
+use crate::format::table::aligned;
 use crate::study_file::run_section::DEVICES;
-use crate::table::aligned;
 use clap::Args;
 use serde_json::json;
 use std::time::{Duration, Instant};

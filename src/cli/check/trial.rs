@@ -2,17 +2,15 @@
 
 use crate::cli::{report, show};
 use crate::error::Error;
-use crate::launch::{THIS_NODE, Understood, workbench};
-use crate::recorded::facts_of;
-use crate::scratch::Scratch;
+use crate::run::launch::{THIS_NODE, Understood, workbench};
+use crate::run::recorded::facts_of;
+use crate::system::scratch::Scratch;
 use std::sync::Arc;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::workbench::Workbench;
 use wallaby_core::engine::{Start, Try, first_config};
-use wallaby_core::hop::open_steps;
 use wallaby_core::ids::{Fence, Moment, SlotId, Term, TrialId};
 use wallaby_core::record::{Commit, Decision, End, Entry, Record};
-use wallaby_core::spec::Order;
 use wallaby_core::study::Study;
 use wallaby_core::unit::{Failure, Unit};
 use wallaby_train::{Progress, Registry};
@@ -72,17 +70,31 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
     let (slot, fence) = (SlotId { node: THIS_NODE, index: 0 }, Fence { term: Term(0), attempt: 0 });
     loop {
         let trial = &study.trials[0];
-        let step = open_steps(Order::Rotation, TRIAL, &trial.visited, study.partitions())[0];
+        let step = study.open_steps(trial)[0];
         let (unit, input) = (Unit { trial: TRIAL, epoch: trial.epoch, step }, trial.last_state);
         let (attempt, config) = (Try { slot, unit, fence, input }, trial.config.clone());
-        let start =
-            Start { attempt, source: None, config, closes_epoch: false, epochs: Some(epochs) };
+        let history = study.history(trial);
+        let start = Start {
+            attempt,
+            source: None,
+            config,
+            closes_epoch: false,
+            epochs: Some(epochs),
+            history,
+        };
         let output = bench.execute(&start, &Progress::default())?;
         // Only saves space: the whole folder is removed at the end.
         let _ = input.filter(|it| *it != output.state).map(|it| bench.blobs.remove(&it));
         record(
             study,
-            Record::UnitCommitted(Commit { unit, fence, slot, started: Moment(0), output }),
+            Record::UnitCommitted(Commit {
+                unit,
+                fence,
+                slot,
+                started: Moment(0),
+                output,
+                numerics: None,
+            }),
         );
         let trial = &study.trials[0];
         if let Some(result) = trial.results.last().filter(|_| trial.undecided) {

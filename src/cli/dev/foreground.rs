@@ -3,10 +3,10 @@
 
 use super::DevArgs;
 use crate::cli::{Outcome, report, show};
-use crate::cluster::dev::{DevFolder, NodeProcess, Plan, ending, ready, stop as stop_nodes};
 use crate::error::{Code, Error};
-use crate::signals::Signals;
-use crate::table::aligned;
+use crate::format::table::aligned;
+use crate::node::dev::{DevFolder, NodeProcess, Plan, ending, ready, stop as stop_nodes};
+use crate::system::signals::Signals;
 use serde_json::{Value as Json, json};
 use std::path::Path;
 use std::process::Child;

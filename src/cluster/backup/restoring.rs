@@ -104,7 +104,7 @@ impl Restoring<'_> {
 
     fn begin(&self, name: &str, entry: Entry<'_, impl Read>) -> Result<About, Error> {
         if name != ABOUT {
-            return Err(self.damaged("it is no backup of a cluster"));
+            return Err(self.damaged("it is not a cluster backup"));
         }
         let damaged = |error| self.damaged(&format!("{ABOUT}: {error}"));
         let about: serde_json::Value =
@@ -152,9 +152,9 @@ impl Restoring<'_> {
         if (end.records, &end.digest, end.blobs) != (self.told.records, &digest, self.came)
             || !self.told.is_whole()
         {
-            return Err(self.damaged("it does not have what it says it has"));
+            return Err(self.damaged("its contents do not match its manifest"));
         }
-        let about = self.about.as_ref().ok_or_else(|| self.damaged("it has no beginning"))?;
+        let about = self.about.as_ref().ok_or_else(|| self.damaged("it has no header"))?;
         Ok(Restored {
             studies: self.told.catalog.studies().count(),
             blobs: end.blobs,

@@ -4,7 +4,7 @@
 use super::{ABOUT, About, BLOBS, END, End, FORMAT, RECORDS, Told};
 use crate::cluster::Client;
 use crate::error::Error;
-use crate::scratch::Scratch;
+use crate::system::scratch::Scratch;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -84,7 +84,10 @@ pub(crate) async fn back_up(
 /// The blobs that belong into a backup.
 fn wanted(told: &Told, checkpoints: bool) -> BTreeSet<Digest> {
     let of_study = |study: &Study| -> BTreeSet<Digest> {
-        let data = study.creation.manifest.blobs().map(|blob| blob.digest);
+        // Shards in place are their owner's to back up.
+        let manifest = &study.creation.manifest;
+        let data = manifest.data().filter(|_| !manifest.is_in_place()).chain(&manifest.code);
+        let data = data.map(|blob| blob.digest);
         let best = study.best().map(|(_, best)| best.state);
         // Older ones may be gone already: nobody needs them as long as the newest is there.
         let under_way = study.trials.iter().filter(|trial| checkpoints && trial.end.is_none());
@@ -128,7 +131,7 @@ impl Archive {
     fn create(path: &Path) -> Result<Self, Error> {
         if path.exists() {
             let path = path.display();
-            return Err(Error::Usage(format!("{path} is there already, expected a new file")));
+            return Err(Error::Usage(format!("{path} already exists, expected a new file")));
         }
         let mut aside = path.as_os_str().to_owned();
         aside.push(".new");

@@ -3,7 +3,7 @@
 
 use super::studies::IDLE;
 use super::{Client, ClusterError};
-use crate::cluster::config::{ClusterConfig, host_name};
+use crate::cluster::config::ClusterConfig;
 use crate::cluster::login::Login;
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
@@ -104,10 +104,8 @@ impl Access {
 
 impl Client {
     /// Has a node answer what a user asks for.
-    pub(crate) async fn pass_on(&self, user: &str, request: Request<Body>) -> Response<Body> {
+    pub(crate) async fn pass_on(&self, request: Request<Body>) -> Response<Body> {
         let Access::Secret(peers) = &self.access else { return refusal(StatusCode::NOT_FOUND, "") };
-        let host = host_name().unwrap_or_default();
-        let peers = peers.clone().on_behalf_of(&format!("{user}@{host}"));
         let address = self.addresses().first().cloned().unwrap_or_default();
         let (parts, body) = request.into_parts();
         let path = parts.uri.path_and_query().map_or("/", |whole| whole.as_str());
@@ -189,7 +187,9 @@ async fn ask(
             let words = format!("it speaks {theirs}, this program {}", Protocols::own());
             Err(LinkError::OtherProtocol { address, words })
         }
-        Err(_) => Err(LinkError::OtherProtocol { address, words: "it is no node".to_owned() }),
+        Err(_) => {
+            Err(LinkError::OtherProtocol { address, words: "it is not a Wallaby node".to_owned() })
+        }
     }
 }
 

@@ -13,10 +13,20 @@ pub(super) struct Memory {
     cluster: Mutex<Option<String>>,
 }
 
+fn file_beside(secret_file: &Path) -> PathBuf {
+    secret_file.with_extension("id")
+}
+
+/// A restored or recovered cluster has a new ID, which clients with this secret are to accept.
+pub(crate) fn forget_cluster(secret_file: &Path) {
+    // If this fails, the next command says which file to remove.
+    let _ = std::fs::write(file_beside(secret_file), "");
+}
+
 impl Memory {
     /// What is remembered of this secret: `cluster.id` beside `cluster.secret`.
     pub(super) fn of(secret_file: &Path) -> Self {
-        let file = secret_file.with_extension("id");
+        let file = file_beside(secret_file);
         let known = std::fs::read_to_string(&file).ok().map(|text| text.trim().to_owned());
         Self { file, cluster: Mutex::new(known.filter(|known| !known.is_empty())) }
     }

@@ -1,9 +1,11 @@
 //! What a client asks of nodes: who they are, and to leave.
 
-use super::{Client, ClusterError};
+use super::{Client, ClusterError, ORDER_WAIT, Question, decode};
 use bytes::Bytes;
 use http::Method;
-use wallaby_actors::cluster::api_types::{MembersInfo, NodeInfo, VotersBody};
+use wallaby_actors::cluster::api_types::{
+    Hello, MembersInfo, NodeInfo, ShardsAnswer, ShardsRequest, VotersBody,
+};
 
 impl Client {
     /// All nodes that the cluster knows. Their addresses are tried from now on, too.
@@ -14,6 +16,30 @@ impl Client {
         let nodes: Vec<NodeInfo> = self.get("/v1/nodes").await?;
         self.learn(nodes.iter().map(|node| node.api.as_str()));
         Ok(nodes)
+    }
+
+    /// The newest protocol that all nodes speak.
+    pub(crate) async fn protocol(&self) -> Result<u32, ClusterError> {
+        self.get("/v1/hello").await.map(|hello: Hello| hello.protocol)
+    }
+
+    /// The shards that a node can read, once it has registered those that are asked for.
+    pub(crate) async fn shards(
+        &self,
+        node: &str,
+        request: &ShardsRequest,
+    ) -> Result<ShardsAnswer, ClusterError> {
+        let path = format!("/v1/nodes/{}/shards", super::studies::segment(node));
+        let body = Bytes::from(serde_json::to_vec(request).expect("texts are JSON"));
+        loop {
+            let (method, wait) = (Method::POST, 2 * ORDER_WAIT);
+            let question = Question { method, path: &path, body: body.clone(), wait, tells: None };
+            let (address, answer) = self.ask(question).await?;
+            let answer: ShardsAnswer = decode(&address, &answer.body)?;
+            if answer.done {
+                return Ok(answer);
+            }
+        }
     }
 
     /// Who belongs to the cluster.
@@ -44,6 +70,14 @@ impl Client {
     ) -> Result<(), ClusterError> {
         let path = format!("/v1/members/{}/{command}", super::studies::segment(node));
         self.order(Method::POST, &path, Bytes::new(), "wallaby members").await
+    }
+
+    /// What draining a node would do to running studies; nothing from a leader of an older release.
+    pub(crate) async fn drain_warnings(&self, node: &str) -> Result<Vec<String>, ClusterError> {
+        match self.get(&format!("/v1/nodes/{}/drain", super::studies::segment(node))).await {
+            Err(ClusterError::Refused { .. }) => Ok(Vec::new()),
+            warnings => warnings,
+        }
     }
 
     /// A node finishes the units at hand, hands over, and takes no more.

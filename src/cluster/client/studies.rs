@@ -2,15 +2,14 @@
 
 use super::access::Access;
 use super::{ANSWER_WAIT, Client, ClusterError, ORDER_WAIT, Question, decode, refused, words};
-use crate::cluster::Blob;
 use bytes::{Bytes, BytesMut};
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::path::PathBuf;
 use std::time::Duration;
-use wallaby_actors::cluster::api_types::Hello;
 use wallaby_actors::cluster::api_types::{
     BLOB_FROM_HEADER, Created, Holder, LogPart, PlanAnswer, PlanRequest, PriorityBody, RunningInfo,
     StudyInfo, WebhookTold,
@@ -27,6 +26,17 @@ use wallaby_links::protocol::{Protocols, format_of};
 
 /// How long a transfer may stand still.
 pub(super) const IDLE: Duration = Duration::from_secs(20);
+
+/// A blob on its way.
+#[derive(Debug, Clone)]
+pub(crate) struct Blob {
+    /// Its name.
+    pub(crate) digest: Digest,
+    /// Where its bytes are.
+    pub(crate) path: PathBuf,
+    /// How many they are.
+    pub(crate) bytes: u64,
+}
 
 /// What can be told to a study.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,8 +121,7 @@ impl Client {
 
     /// A request body that every node of the cluster can decode.
     async fn body(&self, value: &impl Versioned) -> Result<Vec<u8>, ClusterError> {
-        let hello: Hello = self.get("/v1/hello").await?;
-        Ok(encode(value, format_of(hello.protocol.min(Protocols::own().newest))))
+        Ok(encode(value, format_of(self.protocol().await?.min(Protocols::own().newest))))
     }
 
     /// All studies.
@@ -196,8 +205,13 @@ impl Client {
     ///
     /// # Errors
     /// No answer, no such study, one that was cancelled, or a budget that it cannot have.
-    pub(crate) async fn extend(&self, name: &str, budget: &Budget) -> Result<(), ClusterError> {
-        self.set(name, "/budget", budget).await
+    pub(crate) async fn extend(
+        &self,
+        name: &str,
+        budget: &Budget,
+        key: Option<Digest>,
+    ) -> Result<(), ClusterError> {
+        self.set(name, &keyed("/budget", key), budget).await
     }
 
     /// Runs failed trials again.
@@ -212,9 +226,15 @@ impl Client {
     ///
     /// # Errors
     /// No answer, no such study, or one that was cancelled.
-    pub(crate) async fn enqueue(&self, name: &str, config: &Config) -> Result<(), ClusterError> {
+    pub(crate) async fn enqueue(
+        &self,
+        name: &str,
+        config: &Config,
+        key: Option<Digest>,
+    ) -> Result<(), ClusterError> {
         let body = self.body(config).await?;
-        self.order(Method::POST, &of(name, "/trials"), body.into(), &status_of(name)).await
+        self.order(Method::POST, &of(name, &keyed("/trials", key)), body.into(), &status_of(name))
+            .await
     }
 
     /// Removes a study that has ended.
@@ -287,6 +307,11 @@ impl Client {
                 Err(LinkError::Refused {
                     status: StatusCode::SERVICE_UNAVAILABLE, words, ..
                 }) => away = Some(words),
+                Err(LinkError::Refused {
+                    status: status @ StatusCode::FORBIDDEN, words, ..
+                }) => {
+                    return Err(super::refused(status, words));
+                }
                 Err(trouble) => tried.push((address, words(&trouble))),
             }
         }
@@ -341,6 +366,11 @@ impl Client {
 /// The command that shows what has become of a study.
 fn status_of(study: &str) -> String {
     format!("wallaby status {study}")
+}
+
+/// A path with an idempotency key. In the query, because proxies drop headers.
+fn keyed(path: &str, key: Option<Digest>) -> String {
+    key.map_or(path.to_owned(), |key| format!("{path}?key={key}"))
 }
 
 fn of(study: &str, rest: &str) -> String {

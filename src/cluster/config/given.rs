@@ -96,7 +96,9 @@ fn node(key: &str, origin: Origin, text: &str) -> Node {
     let part = |text: &str| Node { origin, content: Content::Text(text.trim().to_owned()) };
     let content = match (key, text.trim().parse()) {
         ("replicas" | "slots" | "user" | "voters", Ok(number)) => Content::Int(number),
-        ("env" | "seeds" | "voters", _) => Content::List(text.split(',').map(part).collect()),
+        ("data_roots" | "env" | "seeds" | "voters", _) => {
+            Content::List(text.split(',').map(part).collect())
+        }
         _ => Content::Text(text.to_owned()),
     };
     Node { origin, content }

@@ -13,7 +13,7 @@ fn assert_messages(cases: &[(&str, &str, &str)]) {
     }
 }
 
-const NAME: &str = "a name of at most 64 of a to z, A to Z, 0 to 9, - and _";
+const NAME: &str = "a name of at most 64 characters from a to z, A to Z, 0 to 9, - and _";
 const NAME_LINE: &str = "name = \"digits\"";
 
 #[test]
@@ -46,13 +46,13 @@ fn of_the_data() {
     let target = "target = \"label\"";
     let after = |line: &str| format!("{target}\n{line}");
     let one_character = "expected one ASCII character, no quote and no line break";
-    let column_number = "expected a column number, from 0 or from the end by -1";
+    let column_number = "expected a 0-based column index, or a negative one to count from the end";
     let share = "expected a number above 0 and below 1, or a file";
-    let order = "the steps of a series have an order, expected `time`, the column that gives it";
+    let order = "a time series must be ordered, expected `time`, the column to order it by";
     let cases = [
         (
             "format = 'cvs'",
-            "data.format = \"cvs\": expected one of csv, parquet, jsonl, numpy, idx, images, xlsx; did you mean \"csv\"?",
+            "data.format = \"cvs\": expected one of csv, parquet, jsonl, numpy, idx, images, xlsx, files; did you mean \"csv\"?",
         ),
         ("header = 'yes'", "data.header = \"yes\": expected true or false"),
         ("validation = 1", &format!("data.validation = 1: {share}")),
@@ -67,7 +67,7 @@ fn of_the_data() {
             "kinds = { a = 'word' }",
             "data.kinds.a = \"word\": expected one of number, category, date",
         ),
-        ("dates = 'dd/mm'", "data.dates = \"dd/mm\": expected a form such as \"%d.%m.%Y\""),
+        ("dates = 'dd/mm'", "data.dates = \"dd/mm\": expected a format such as \"%d.%m.%Y\""),
         ("size = [28]", "data.size = [28]: expected height and width, such as [64, 64]"),
         ("window = 3", &format!("data.window: {order}")),
         ("partitions = 0", "data.partitions = 0: expected an integer from 1 to 65536"),
@@ -100,7 +100,7 @@ fn of_the_data() {
         (
             "path = \"digits.csv\"",
             "pth = 'x'",
-            "s.toml:3: data.path: missing, expected a data file, a folder or an address\n\
+            "s.toml:3: data.path: missing, expected a data file, a folder or a URL\n\
              s.toml:4: data.pth = \"x\": unknown key; did you mean `path`?",
         ),
     ]);
@@ -262,7 +262,7 @@ fn of_space_and_sampler_together() {
     assert_eq!(
         grid("learning_rate = { low = 1, high = 2 }"),
         "s.toml:10: search.space.learning_rate: is continuous, \
-         and a grid needs `points = N` to cut it"
+         and a grid needs `points = N` to discretise it"
     );
     let wide = "{ low = 1, high = 2, points = 65536 }";
     assert_eq!(
@@ -270,13 +270,14 @@ fn of_space_and_sampler_together() {
             "learning_rate = {wide}\nwidth = {{ low = 1, high = 4096 }}\nhidden = [[1], [2], [3], [4], [5], [6], [7], [8], [9], [10], [11], [12], [13], [14], [15], [16], [17]]"
         )),
         "s.toml:9: search.space: the grid has more than 4294967296 points, \
-         expected fewer by shorter lists or `points`"
+         expected fewer: shorten the lists or lower `points`"
     );
     let both = study_with("[model]", "[model]\nwidth = 3")
         .replace("[search.space]", "[search.space]\nwidth = [1]");
     assert_eq!(
         messages(&both, "s.toml", &[]),
-        "s.toml:10: search.space.width: is fixed by model.width as well, expected one of the two"
+        "s.toml:10: search.space.width: is also fixed by model.width, expected only one of the \
+         two"
     );
 }
 
@@ -321,7 +322,8 @@ fn of_objective_budget_and_run() {
         ("[run]\norder = 'rotate'", "run.order = \"rotate\": expected one of rotation, free"),
         (
             "[run]\nmemory = '1MB'",
-            "run.memory = \"1MB\": expected an amount of memory from \"64MiB\" on, such as \"4GB\"",
+            "run.memory = \"1MB\": expected an amount of memory of at least \"64MiB\", such as \
+             \"4GB\"",
         ),
     ];
     for (section, expected) in cases {
@@ -445,7 +447,7 @@ fn of_overrides() {
 #[test]
 fn of_a_parameter_that_is_fixed_and_searched_in_one_place() {
     let both = ["model.width=7", "search.space.width=[1, 2]"];
-    let told = "search.space.width: is fixed by model.width as well, expected one of the two";
+    let told = "search.space.width: is also fixed by model.width, expected only one of the two";
     assert_eq!(messages(STUDY, "s.toml", &both), format!("--set {told}"));
     let text = study_with("[search.space]", "width = 7\n[search.space]\nwidth = [1, 2]")
         .replace("[search]\nwidth = 7\n", "width = 7\n[search]\n");

@@ -275,7 +275,8 @@ mod tests {
                 program: None,
             };
             let (unit, fence, slot) = (unit(trial), fence(2), slot(1));
-            let commit = Commit { unit, fence, slot, started: Moment(started), output };
+            let commit =
+                Commit { unit, fence, slot, started: Moment(started), output, numerics: None };
             Entry { at: Moment(started + 10), record: Record::UnitCommitted(commit) }
         };
         let mut loss = Loss::of(NodeId(2));

@@ -3,11 +3,12 @@
 use super::DEADLINE;
 use super::study::Made;
 use crate::cluster::config::{ClusterConfig, Given};
-use crate::cluster::dev::{DevFolder, NodeProcess, Plan, ready};
-use crate::cluster::{Client, Steer, Submission};
+use crate::cluster::{Client, Steer};
 use crate::error::Error;
-use crate::launch::{prepare_quietly, read_study};
-use crate::scratch::Scratch;
+use crate::node::dev::{DevFolder, NodeProcess, Plan, ready};
+use crate::run::launch::{prepare_quietly, read_study};
+use crate::service::Submission;
+use crate::system::scratch::Scratch;
 use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 use std::process::Child;

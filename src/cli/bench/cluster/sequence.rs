@@ -6,7 +6,7 @@ use super::study::Made;
 use super::{Row, faults, memory, saturation, slots};
 use crate::cluster::block_on;
 use crate::error::Error;
-use crate::signals::Signals;
+use crate::system::signals::Signals;
 use wallaby_train::Registry;
 
 /// Few and quick units: whoever is killed is in the middle of one.

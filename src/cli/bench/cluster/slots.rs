@@ -76,7 +76,7 @@ pub(super) async fn shares(local: &Local, study: &str) -> Result<Vec<Row>, Error
     let mut bytes = 0;
     while !is_enough(&spans) {
         if began.elapsed() > SHARES_WAIT {
-            return Err(Error::TimedOut(format!("{study} does not go on")));
+            return Err(Error::TimedOut(format!("{study} makes no progress")));
         }
         for entry in tail.more().await.unwrap_or_default() {
             if let Record::UnitCommitted(commit) = &entry.record {

@@ -58,7 +58,7 @@ impl Made {
              [model]\nfamily = \"mlp\"\nhidden = {hidden}\noptimizer = \"adam\"\n\n\
              [search]\nsampler = \"random\"\nconcurrency = {trials}\n\n\
              [search.space]\nlearning_rate = {{ low = 1e-5, high = 1e-4, scale = \"log\" }}\n\n\
-             [budget]\ntrials = {trials}\nepochs = 100000\n"
+             [budget]\ntrials = {trials}\nepochs = 100000\n[run]\nspeculative = false\n"
         )
     }
 }
@@ -66,7 +66,7 @@ impl Made {
 #[cfg(test)]
 mod tests {
     use super::super::sequence::{BUSY, LARGE, MANY, QUICK, TINY};
-    use crate::launch::{prepare_quietly, read_study};
+    use crate::run::launch::{prepare_quietly, read_study};
     use wallaby_train::Registry;
 
     #[test]

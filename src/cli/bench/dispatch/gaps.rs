@@ -2,13 +2,13 @@
 //! on the real actors, with checkpoints and journal on disk.
 
 use crate::error::Error;
-use crate::launch::{prepare_quietly, read_study};
-use crate::observer::Observer;
-use crate::open_run::OpenRun;
-use crate::progress::All;
-use crate::run_folder::RunFolder;
-use crate::scratch::Scratch;
-use crate::signals::Signals;
+use crate::report::observer::Observer;
+use crate::report::progress::All;
+use crate::run::folder::RunFolder;
+use crate::run::launch::{prepare_quietly, read_study};
+use crate::run::open::OpenRun;
+use crate::system::scratch::Scratch;
+use crate::system::signals::Signals;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};

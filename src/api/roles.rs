@@ -1,0 +1,134 @@
+//! Who may do what: the one authorisation table, for the service, the REST API and token logins.
+
+use crate::error::Error;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+use wallaby_core::cluster::user::Rights;
+
+/// Everything that needs a role. In lower camel case, the names are OpenAPI's operation IDs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operation {
+    ListStudies,
+    ShowStudy,
+    ShowFigures,
+    ShowBest,
+    ListTrials,
+    TabulateTrials,
+    ListHashes,
+    ReadLog,
+    DownloadWeights,
+    ExportTables,
+    FetchStudy,
+    FollowStudies,
+    FollowStudy,
+    ListModels,
+    ShowLoad,
+    ListUnits,
+    ListNodes,
+    ListMembers,
+    ListEvents,
+    CheckStudy,
+    BeginStudy,
+    PauseStudy,
+    ResumeStudy,
+    CancelStudy,
+    ExtendStudy,
+    TryConfiguration,
+    RetryTrials,
+    LabelStudy,
+    PrioritiseStudy,
+    DeleteStudy,
+    Predict,
+    UploadData,
+    TransferBlobs,
+    /// Submitting code to nodes that run it as their own user, so that it can read the secret.
+    SubmitUnisolatedCode,
+    DrainNode,
+    RemoveMember,
+    PromoteMember,
+    DemoteMember,
+    SetVoters,
+    BackUp,
+    ListUsers,
+    AddUser,
+    RemoveUser,
+    ListDevices,
+    VerifyTrial,
+}
+
+impl Operation {
+    /// The lowest role that may do this. `None` if only the machine's owner may.
+    pub(crate) fn role(self) -> Option<Rights> {
+        use Operation::*;
+        match self {
+            ListStudies | ShowStudy | ShowFigures | ShowBest | ListTrials | TabulateTrials
+            | ListHashes | ReadLog | DownloadWeights | ExportTables | FetchStudy
+            | FollowStudies | FollowStudy | ListModels | ShowLoad | ListUnits | ListNodes
+            | ListMembers | ListEvents => Some(Rights::Viewer),
+            CheckStudy | BeginStudy | PauseStudy | ResumeStudy | CancelStudy | ExtendStudy
+            | TryConfiguration | RetryTrials | LabelStudy | PrioritiseStudy | DeleteStudy
+            | Predict | UploadData | TransferBlobs => Some(Rights::User),
+            SubmitUnisolatedCode | DrainNode | RemoveMember | PromoteMember | DemoteMember
+            | SetVoters | BackUp | ListUsers | AddUser | RemoveUser => Some(Rights::Admin),
+            ListDevices | VerifyTrial => None,
+        }
+    }
+}
+
+/// On whose behalf the service acts.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Caller {
+    /// Whoever started this process: the CLI, Python, or the holder of `wallaby ui`'s URL.
+    Owner,
+    /// A cluster user at a node. Runs no code in the service, and reads no file outside `uploads`.
+    User { name: String, role: Rights, uploads: PathBuf },
+}
+
+impl Caller {
+    pub(crate) fn authorize(&self, operation: Operation) -> Result<(), Error> {
+        let Self::User { role, .. } = self else { return Ok(()) };
+        match operation.role() {
+            Some(needed) if *role >= needed => Ok(()),
+            Some(needed) => {
+                Err(Error::Forbidden(format!("expected a user with the role {needed}, not {role}")))
+            }
+            None => Err(Error::Forbidden(
+                "not available on a node: use `wallaby ui` or the command line".to_owned(),
+            )),
+        }
+    }
+
+    pub(crate) fn name(&self) -> Option<&str> {
+        let Self::User { name, .. } = self else { return None };
+        Some(name)
+    }
+
+    pub(crate) fn role(&self) -> Rights {
+        let Self::User { role, .. } = self else { return Rights::Admin };
+        *role
+    }
+
+    /// The only folder from which this caller's data may be read, if there is such a limit.
+    pub(crate) fn confinement(&self) -> Option<PathBuf> {
+        let Self::User { uploads, .. } = self else { return None };
+        Some(uploads.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_role_includes_the_lower_ones_and_none_includes_the_owner() {
+        use Operation::*;
+        let allowed = |caller: Caller| {
+            [ListTrials, ExtendStudy, DrainNode, VerifyTrial].map(|it| caller.authorize(it).is_ok())
+        };
+        let user = |role| Caller::User { name: "ann".to_owned(), role, uploads: PathBuf::new() };
+        assert_eq!(allowed(user(Rights::Viewer)), [true, false, false, false]);
+        assert_eq!(allowed(user(Rights::User)), [true, true, false, false]);
+        assert_eq!(allowed(user(Rights::Admin)), [true, true, true, false]);
+        assert_eq!(allowed(Caller::Owner), [true; 4]);
+    }
+}

@@ -1,0 +1,94 @@
+//! `--where`: a comparison that chooses rows of a sheet, like `accuracy>0.95` or `end=completed`.
+
+use crate::format::sheet::{Cell, Sheet};
+use std::cmp::Ordering::{self, Equal};
+use wallaby_core::value::Value;
+
+/// How a cell may compare with the value; `None`: different, but neither less nor greater.
+type Accepts = fn(Option<Ordering>) -> bool;
+
+/// A sign stands before those that it begins with.
+const OPERATORS: [(&str, Accepts); 7] = [
+    ("==", |compared| compared == Some(Equal)),
+    ("=", |compared| compared == Some(Equal)),
+    ("!=", |compared| compared != Some(Equal)),
+    ("<=", |compared| compared.is_some_and(Ordering::is_le)),
+    ("<", |compared| compared.is_some_and(Ordering::is_lt)),
+    (">=", |compared| compared.is_some_and(Ordering::is_ge)),
+    (">", |compared| compared.is_some_and(Ordering::is_gt)),
+];
+
+/// A comparison of one column with a value.
+pub(crate) struct Filter {
+    column: usize,
+    accepts: Accepts,
+    value: String,
+}
+
+impl Filter {
+    /// Reads `COLUMN OPERATOR VALUE`. The value is the rest of the text, as the cells of
+    /// `trials.csv` have it; nothing stands for an empty cell.
+    ///
+    /// # Errors
+    /// What is wrong, with what was likely meant.
+    pub(crate) fn parse(text: &str, sheet: &Sheet) -> Result<Self, String> {
+        let (name, rest) = text.split_at(text.find(['=', '!', '<', '>']).unwrap_or(text.len()));
+        let operator = |&(sign, accepts)| Some((accepts, rest.strip_prefix(sign)?.trim()));
+        let Some((accepts, value)) = OPERATORS.iter().find_map(operator) else {
+            return Err("expected a comparison, as in accuracy>0.95 or end=completed".to_owned());
+        };
+        let column = sheet.require(name.trim()).map_err(|unknown| unknown.to_string());
+        Ok(Self { column: column?, accepts, value: value.to_owned() })
+    }
+
+    /// Whether a row of that sheet is wanted.
+    pub(crate) fn accepts(&self, row: &[Cell]) -> bool {
+        let cell = row[self.column].as_ref();
+        let text = cell.map(Value::to_string).unwrap_or_default();
+        (self.accepts)(match cell.and_then(Value::as_f64).zip(self.value.parse::<f64>().ok()) {
+            Some((cell, value)) => cell.partial_cmp(&value),
+            None => (text == self.value).then_some(Equal),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comparison_chooses_rows() {
+        let row = |trial: i64, end: &str, accuracy: Option<f64>, width: i64| {
+            let hidden = Value::List(vec![Value::Int(width), Value::Int(64)]);
+            vec![Some(trial.into()), Some(end.into()), accuracy.map(Value::Float), Some(hidden)]
+        };
+        let rows = vec![
+            row(0, "completed", Some(0.96), 128),
+            row(1, "completed", Some(0.97), 256),
+            row(2, "stopped", Some(0.80), 128),
+            row(3, "failed", None, 256),
+        ];
+        let columns = ["trial", "end", "accuracy", "config.hidden"].map(str::to_owned).into();
+        let sheet = Sheet { columns, rows };
+        for (text, expected) in [
+            ("accuracy > 0.95", vec![0, 1]),
+            ("accuracy>=0.96", vec![0, 1]),
+            ("accuracy<0.96", vec![2]),
+            ("accuracy <= .96", vec![0, 2]),
+            ("trial=1.0", vec![1]),
+            ("end == completed", vec![0, 1]),
+            ("end != completed", vec![2, 3]),
+            ("hidden = [256, 64]", vec![1, 3]),
+            ("accuracy=", vec![3]),
+            ("accuracy!=0.8", vec![0, 1, 3]),
+        ] {
+            let filter = Filter::parse(text, &sheet).unwrap_or_else(|error| panic!("{error}"));
+            let accepted = (0..4).filter(|row| filter.accepts(&sheet.rows[*row]));
+            assert_eq!(accepted.collect::<Vec<_>>(), expected, "{text}");
+        }
+        for (text, words) in [("accuracy", "expected a comparison"), ("acuracy>0", "accuracy?")] {
+            let refused = Filter::parse(text, &sheet).map(drop).unwrap_err();
+            assert!(refused.contains(words), "{text}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Moments for people and scripts: dates in UTC. Reads no clock.
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use wallaby_core::ids::Moment;
+
+/// `2026-11-23 17:22`.
+pub(crate) fn minute(moment: Moment) -> String {
+    date(moment).format("%Y-%m-%d %H:%M").to_string()
+}
+
+/// [`minute`], from what [`iso`] gives.
+pub(crate) fn minute_of_iso(iso: &str) -> String {
+    iso.rsplit_once(':').map_or(iso, |(minute, _)| minute).replace('T', " ")
+}
+
+/// `2026-11-23T17:22:03Z`, as in RFC 3339.
+pub(crate) fn iso(moment: Moment) -> String {
+    date(moment).to_rfc3339_opts(SecondsFormat::Secs, true)
+}
+
+/// What lies beyond the calendar becomes its last moment.
+fn date(moment: Moment) -> DateTime<Utc> {
+    let date = i64::try_from(moment.0).ok().and_then(DateTime::from_timestamp_millis);
+    date.unwrap_or(DateTime::<Utc>::MAX_UTC)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moments_are_shown_in_utc() {
+        assert_eq!(iso(Moment(951_782_399_999)), "2000-02-28T23:59:59Z");
+        assert_eq!(minute(Moment(951_782_399_999)), "2000-02-28 23:59");
+        assert!(iso(Moment(u64::MAX)).ends_with("Z"));
+    }
+}

@@ -1,0 +1,125 @@
+//! Numbers, sizes and states as people read them.
+
+use wallaby_core::ids::Digest;
+use wallaby_core::record::{End, Pause};
+use wallaby_core::space::{Domain, Scale};
+use wallaby_core::study::{FORMAT_1_CLASS, Study};
+use wallaby_core::value::Value;
+
+/// Longer lists of files are cut.
+const LISTED_MAX: usize = 10;
+
+/// Four digits after the point, or powers of ten for the very large and very small.
+pub(crate) fn number(value: f64) -> String {
+    let size = value.abs();
+    if size != 0.0 && !(1e-3..1e6).contains(&size) {
+        format!("{value:.3e}")
+    } else {
+        format!("{value:.4}")
+    }
+}
+
+/// `5s`, `3m20s`, `2h05m`.
+pub(crate) fn duration(seconds: f64) -> String {
+    let seconds = seconds as u64;
+    match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
+        (0, 0, s) => format!("{s}s"),
+        (0, m, s) => format!("{m}m{s:02}s"),
+        (h, m, _) => format!("{h}h{m:02}m"),
+    }
+}
+
+/// `512 B`, `3.4 MB`.
+pub(crate) fn bytes_text(bytes: u64) -> String {
+    const UNITS: [&str; 4] = ["kB", "MB", "GB", "TB"];
+    if bytes < 1000 {
+        return format!("{bytes} B");
+    }
+    let mut size = bytes as f64 / 1000.0;
+    let mut unit = 0;
+    while size >= 999.95 && unit + 1 < UNITS.len() {
+        size /= 1000.0;
+        unit += 1;
+    }
+    format!("{size:.1} {}", UNITS[unit])
+}
+
+/// `a, b, c and 4 more`.
+pub(crate) fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+    let mut items = items.into_iter();
+    let first =
+        items.by_ref().take(LISTED_MAX).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
+    match items.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
+
+/// How a trial ended, as a word.
+pub(crate) fn end_word(end: Option<&End>) -> &'static str {
+    match end {
+        None => "unfinished",
+        Some(End::Completed) => "completed",
+        Some(End::Stopped) => "stopped",
+        Some(End::OutOfBudget) => "out_of_budget",
+        Some(End::Failed(_)) => "failed",
+        Some(End::Cancelled) => "cancelled",
+    }
+}
+
+/// Why a study is paused, in words.
+pub(crate) fn pause_words(cause: &Pause) -> String {
+    match cause {
+        Pause::Requested => "requested".to_owned(),
+        Pause::StorageFull(why)
+        | Pause::StorageBroken(why)
+        | Pause::DataLost(why)
+        | Pause::CodeChanged(why) => why.clone(),
+    }
+}
+
+/// A numerics class, abbreviated as in `wallaby nodes`.
+pub(crate) fn class_name(class: Digest) -> String {
+    match class {
+        FORMAT_1_CLASS => "format 1".to_owned(),
+        class => format!("class {}", &class.to_string()[..8]),
+    }
+}
+
+/// Which numerics class computed which units.
+pub(crate) fn numerics_text(study: &Study) -> String {
+    let span =
+        |(class, since): (&Digest, &u64)| format!("{} from unit {}", class_name(*class), since + 1);
+    let spans = study.numerics.iter().zip(&study.numerics_since).map(span);
+    let others =
+        study.other_numerics.iter().map(|class| format!("mixed with {}", class_name(*class)));
+    spans.chain(others).collect::<Vec<_>>().join(", ")
+}
+
+pub(crate) fn domain_text(domain: &Domain) -> String {
+    let range = |low: Value, high: Value, scale: Scale| match scale {
+        Scale::Linear => format!("{low} to {high}"),
+        Scale::Log => format!("{low} to {high}, log"),
+        Scale::Step(step) => format!("{low} to {high} by {step}"),
+    };
+    match domain {
+        Domain::Choice(values) | Domain::Ordered(values) => one_of(values),
+        Domain::Int { low, high, scale, .. } => range((*low).into(), (*high).into(), *scale),
+        Domain::Float { low, high, scale, .. } => range((*low).into(), (*high).into(), *scale),
+    }
+}
+
+pub(crate) fn one_of(values: &[Value]) -> String {
+    values.iter().map(Value::to_string).collect::<Vec<_>>().join(" | ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_short_and_in_steps_of_a_thousand() {
+        let texts = [999, 1000, 999_949, 999_950, 3_400_000_000, u64::MAX].map(bytes_text);
+        assert_eq!(texts, ["999 B", "1.0 kB", "999.9 kB", "1.0 MB", "3.4 GB", "18446744.1 TB"]);
+    }
+}

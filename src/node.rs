@@ -1,0 +1,8 @@
+//! Starts cluster nodes: one from its configuration, or several on this machine for development.
+
+pub(crate) mod create;
+#[cfg(unix)]
+pub(crate) mod dev;
+mod programs;
+pub(crate) mod serve;
+mod webhooks;

@@ -1,0 +1,145 @@
+//! How a node hosts submitted code: its interpreter, its user, its variables and its home directory.
+
+use crate::cluster::config::NodeConfig;
+use crate::error::Error;
+use crate::run::launch::Site;
+use crate::run::recorded::{Facts, facts_of};
+use rustix::process::geteuid;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, lchown};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Arc, Once};
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::workbench::{Source, Workbench};
+use wallaby_core::ids::Digest;
+use wallaby_core::record::Creation;
+use wallaby_train::Registry;
+
+/// Other users cannot enter the node's own folder.
+const SYSTEM_CACHE: &str = "/var/cache/wallaby";
+
+/// How programs of users run here.
+pub(super) struct Programs {
+    python: PathBuf,
+    /// The first of the users that run them.
+    user: Option<u32>,
+    /// The versions of what they find.
+    pub(super) found: String,
+    variables: Vec<String>,
+    cache: Option<PathBuf>,
+    /// Clears the projects that an earlier process has left.
+    cleared: Once,
+}
+
+/// Prints the versions of the interpreter and of what models are usually made with.
+const VERSIONS: &str = r#"
+import importlib.metadata, platform
+print("Python", platform.python_version(), end="")
+for name in ("torch", "tensorflow", "jax", "scikit-learn", "numpy"):
+    try:
+        print(",", name, importlib.metadata.version(name), end="")
+    except importlib.metadata.PackageNotFoundError:
+        pass
+"#;
+
+/// The first of the users that run programs if nobody says otherwise, and how many there are: one for each
+/// submitter, so that their studies do not reach each other's processes and files.
+const USERS: u32 = 60_000;
+const USERS_LEN: u32 = 1_000;
+
+impl Programs {
+    /// `None` if this node runs none.
+    pub(super) fn of(config: &NodeConfig) -> Result<Option<Self>, Error> {
+        let Some(python) = config.python.clone() else { return Ok(None) };
+        let wrong = |why: String| {
+            let python = python.display();
+            Error::Usage(format!(
+                "node.python = \"{python}\": {why}, expected an interpreter of Python 3"
+            ))
+        };
+        let (own, is_root) = (geteuid().as_raw(), geteuid().is_root());
+        let user = config.user.or(is_root.then_some(USERS)).filter(|user| *user != own);
+        if let Some(user) = user.filter(|_| !is_root) {
+            return Err(Error::Usage(format!(
+                "node.user = {user}: only root can start programs as another user, expected {own} or nothing"
+            )));
+        }
+        let mut asked = Command::new(&python);
+        asked.args(["-c", VERSIONS]).current_dir("/");
+        // What the node can read its programs may not.
+        if let Some(user) = user {
+            asked.uid(user).gid(user);
+        }
+        let asked = asked.output().map_err(|error| wrong(error.to_string()))?;
+        if !asked.status.success() {
+            return Err(wrong(String::from_utf8_lossy(&asked.stderr).trim().to_owned()));
+        }
+        if user.is_none() {
+            tracing::warn!(
+                "user code runs as the node's own user and can read the cluster's secret"
+            );
+        }
+        let found = String::from_utf8_lossy(&asked.stdout).into_owned();
+        Ok(Some(Self {
+            python,
+            user,
+            found,
+            variables: config.env.clone(),
+            cache: config.cache.clone(),
+            cleared: Once::new(),
+        }))
+    }
+
+    /// The workbench of a study that runs a program.
+    pub(super) fn workbench(
+        &self,
+        mut site: Site,
+        creation: &Creation,
+        blobs: Arc<BlobStore>,
+        source: Box<Source>,
+        registry: &Registry,
+    ) -> Result<Workbench, Error> {
+        // A submitter's paths mean nothing here.
+        let facts = Facts { sources: Default::default(), ..facts_of(creation)? };
+        let [first, second, ..] =
+            facts.owner.as_deref().and_then(Digest::from_hex).unwrap_or(creation.fingerprint).0;
+        let user =
+            self.user.map(|base| base + u32::from(u16::from_le_bytes([first, second])) % USERS_LEN);
+        let folders = self.folders(blobs.folder(), user).inspect_err(|error| {
+            tracing::warn!(%error, "programs get temporary home directories; set node.cache to a writable folder");
+        });
+        let (home, projects) = folders.ok().unzip();
+        site.projects = projects.unwrap_or(site.projects);
+        let scratch = user.map(|_| site.projects.clone());
+        let mut bench =
+            site.workbench(creation, &facts, blobs, source, &registry.clone().with_own_programs())?;
+        let hosting = &mut bench.hosting;
+        (hosting.is_foreign, hosting.user, hosting.home) = (true, user, home);
+        hosting.scratch = scratch.or(hosting.scratch.take());
+        hosting.interpreter = Some(self.python.clone());
+        hosting.passed_variables.clone_from(&self.variables);
+        Ok(bench)
+    }
+
+    /// The user's home directory, and this node's folder for unpacked projects.
+    fn folders(&self, blobs: &Path, user: Option<u32>) -> std::io::Result<(PathBuf, PathBuf)> {
+        let own = blobs.canonicalize()?.with_file_name("cache");
+        let default = if user.is_some() { Path::new(SYSTEM_CACHE) } else { &own };
+        let cache = std::path::absolute(self.cache.as_deref().unwrap_or(default))?;
+        // Nodes on one host may share the cache.
+        let node = Digest::of(own.as_os_str().as_encoded_bytes()).to_string();
+        let projects = cache.join(format!("projects-{}", &node[..16]));
+        let home = cache.join(user.map_or("home".to_owned(), |id| format!("home-{id}")));
+        self.cleared.call_once(|| drop(fs::remove_dir_all(&projects)));
+        for (folder, mode) in [(&cache, 0o711), (&projects, 0o711), (&home, 0o700)] {
+            if !folder.exists() {
+                fs::create_dir_all(folder)?;
+                fs::set_permissions(folder, Permissions::from_mode(mode))?;
+            }
+        }
+        lchown(&home, user, user)?;
+        Ok((home, projects))
+    }
+}

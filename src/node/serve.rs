@@ -1,0 +1,233 @@
+//! Runs a node of a cluster from its configuration, until it is told to end or cannot go on.
+
+use super::programs::Programs;
+use super::webhooks;
+use crate::cluster::config::{ClusterConfig, NodeConfig};
+use crate::cluster::{Client, ClusterError};
+use crate::error::{Code, Error};
+use crate::run::launch::Site;
+use crate::run::recorded::facts_of;
+use crate::system::anew;
+use crate::system::signals::Signals;
+use crate::web::{Pages, Served};
+use rustix::process::geteuid;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+use wallaby_actors::MakeBench;
+use wallaby_actors::cluster::node::{ClusterNode, ClusterNodeArgs, ClusterNodeError};
+use wallaby_actors::memory::{Memory, granted};
+use wallaby_actors::trainer::quiet_panics_of_trainers;
+use wallaby_links::gossip::GossipError;
+use wallaby_links::port::PortError;
+use wallaby_links::secret::Secret;
+use wallaby_programs::Machine;
+use wallaby_programs::gpus::Gpus;
+use wallaby_train::{Devices, Registry, canary};
+
+/// How long a node that is asked to end may take to hand over. Docker ends whoever takes ten seconds.
+const HAND_OVER: Duration = Duration::from_secs(8);
+
+/// Runs a node; `say` is told when it begins to look for its cluster, and when it takes part.
+///
+/// # Errors
+/// It cannot start, or cannot go on.
+pub(crate) fn serve(
+    config: &NodeConfig,
+    registry: &Registry,
+    say: impl Fn(&str),
+) -> Result<Code, Error> {
+    let memory = config.memory.unwrap_or_else(granted);
+    let machine = config
+        .python
+        .as_ref()
+        .map(|_| Machine::new(Gpus::discover(), memory, config.slots.map(|slots| slots.max(1))));
+    let args = node_args(config, machine.clone(), registry)?;
+    let pages = pages(config)?;
+    quiet_panics_of_trainers();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Error::Unexpected(error.to_string()))?;
+    let code = runtime.block_on(run(config, args, machine.as_deref(), pages, registry, &say));
+    machine.inspect(|machine| machine.shut_down());
+    if let Err(Error::ClusterNode(
+        error @ (ClusterNodeError::WornOut | ClusterNodeError::BeginsAgain(_)),
+    )) = &code
+    {
+        say(&format!("{error}\n"));
+        return Err(anew::start(std::env::args_os().skip(1)));
+    }
+    // Trainer threads may still compute; what they do is done again elsewhere.
+    runtime.shutdown_background();
+    code
+}
+
+async fn run(
+    config: &NodeConfig,
+    args: ClusterNodeArgs,
+    machine: Option<&Machine>,
+    pages: Option<Pages>,
+    registry: &Registry,
+    say: impl Fn(&str),
+) -> Result<Code, Error> {
+    let mut signals =
+        Signals::listen_for(machine).map_err(|error| Error::Unexpected(error.to_string()))?;
+    say(&format!("{} looks for its cluster from {}\n", config.name, config.listen));
+    let start = ClusterNode::start(args);
+    let mut node = tokio::select! {
+        node = start => node.map_err(|error| refused(config, error))?,
+        () = signals.next() => return Ok(Code::Done),
+    };
+    let name = node.name().to_owned();
+    tokio::select! {
+        ready = node.ready() => {
+            ready?;
+            let served = served(config)?;
+            tokio::spawn(webhooks::tell(Arc::new(served.client.clone()), name.clone()));
+            pages.map_or(Ok(()), |pages| pages.serve(served, &node.folder().join("web"), registry))?;
+            say(&format!("{name} takes part as node {} at {}\n", node.id().0, config.advertise));
+        }
+        () = signals.next() => return Ok(Code::Done),
+    }
+    let handed_over = tokio::select! {
+        ended = node.ended() => ended.map(|()| true)?,
+        // It may be gone for good: nobody knows yet.
+        () = signals.next() => {
+            say(&format!("{name} hands over; on a second signal, it exits immediately\n"));
+            tokio::select! {
+                done = node.hand_over(HAND_OVER) => done,
+                () = signals.next() => false,
+            }
+        }
+    };
+    if handed_over {
+        say(&format!("{name} has handed over and leaves\n"));
+    }
+    tokio::select! {
+        () = node.stop() => Ok(Code::Done),
+        () = signals.next() => std::process::exit(130),
+    }
+}
+
+/// Pages for a browser, if they are wanted.
+fn pages(config: &NodeConfig) -> Result<Option<Pages>, Error> {
+    let Some(web) = &config.web else { return Ok(None) };
+    let keys = config.web_keys.as_ref().map(|(certificate, key)| (&**certificate, &**key));
+    Pages::at(resolve("web", web)?, keys).map(Some)
+}
+
+/// What these pages show.
+fn served(config: &NodeConfig) -> Result<Served, Error> {
+    let secret = &config.cluster.secret_file;
+    let secret = std::path::absolute(secret).map_err(|source| Error::file(secret, source))?;
+    // This node is there in any case.
+    let seeds = std::iter::once(&config.advertise).chain(&config.cluster.seeds);
+    let seeds: Vec<String> = seeds.cloned().collect();
+    let session_key = Secret::read(&secret).map_err(ClusterError::from)?.derive("browser sessions");
+    let client = Client::new(ClusterConfig { seeds, secret_file: secret })?;
+    let isolates_programs = geteuid().is_root() && config.user != Some(0);
+    Ok(Served { client, session_key, isolates_programs })
+}
+
+/// An address that cannot be listened on is told by its key, whichever of TCP and UDP it was.
+fn refused(config: &NodeConfig, error: ClusterNodeError) -> Error {
+    let source = match &error {
+        ClusterNodeError::Port(PortError { source, .. })
+        | ClusterNodeError::Gossip(GossipError::Listen { source, .. }) => source,
+        _ => return error.into(),
+    };
+    let why = match source.kind() {
+        ErrorKind::AddrInUse => "is in use by another process, expected a free port".to_owned(),
+        ErrorKind::AddrNotAvailable => "expected an address of this host".to_owned(),
+        ErrorKind::PermissionDenied => {
+            "permission is denied, expected a port above 1023".to_owned()
+        }
+        _ => source.to_string(),
+    };
+    let of_metrics = matches!((&error, &config.metrics), (ClusterNodeError::Port(error), Some(it))
+        if resolve("metrics", it).is_ok_and(|it| it == error.listen));
+    let (key, address) = match &config.metrics {
+        Some(metrics) if of_metrics => ("metrics", metrics),
+        _ => ("listen", &config.listen),
+    };
+    Error::Usage(format!("node.{key} = {address:?}: {why}; choose another with --{key} HOST:PORT"))
+}
+
+fn node_args(
+    config: &NodeConfig,
+    machine: Option<Arc<Machine>>,
+    registry: &Registry,
+) -> Result<ClusterNodeArgs, Error> {
+    let secret = Secret::read(&config.cluster.secret_file).map_err(ClusterError::from)?;
+    let devices = Devices::open(config.device)?;
+    let numerics = canary(devices.first()).map_err(|error| Error::Unexpected(error.to_string()))?;
+    let device = devices.kind().to_string();
+    let capacity = machine.as_ref().map(|machine| machine.capacity());
+    let slots =
+        config.slots.unwrap_or_else(|| devices.slots().max(capacity.map_or(0, |it| it.gpus)));
+    let memory = Memory::new(config.memory.unwrap_or_else(granted), slots.max(1));
+    let programs = Programs::of(config)?;
+    let found = programs.as_ref().map(|programs| programs.found.clone());
+    let site = Site {
+        devices,
+        memory: Arc::clone(&memory),
+        slots: slots.max(1),
+        machine,
+        projects: std::env::temp_dir(),
+    };
+    Ok(ClusterNodeArgs {
+        name: config.name.clone(),
+        data: config.data.clone(),
+        listen: resolve("listen", &config.listen)?,
+        metrics: config.metrics.as_deref().map(|it| resolve("metrics", it)).transpose()?,
+        advertise: config.advertise.clone(),
+        seeds: config.cluster.seeds.clone(),
+        voters: config.voters,
+        replace_after: config.replace_after,
+        replicas: config.replicas,
+        slots,
+        numerics,
+        device,
+        secret,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        make_bench: bench_maker(site, registry.clone(), programs),
+        data_roots: config.data_roots.clone(),
+        capacity,
+        programs: found,
+        web: config.web_advertise.clone(),
+        memory,
+    })
+}
+
+/// The address of this host that a name means.
+fn resolve(key: &str, address: &str) -> Result<SocketAddr, Error> {
+    let wrong = |why: String| {
+        Error::Usage(format!("node.{key} = {address:?}: {why}, expected an address of this host"))
+    };
+    let mut addresses = address.to_socket_addrs().map_err(|error| wrong(error.to_string()))?;
+    addresses.next().ok_or_else(|| wrong("the name has no address".to_owned()))
+}
+
+/// What the units of any study work with here: on this node's devices, whatever the study's file
+/// says of another machine.
+fn bench_maker(site: Site, registry: Registry, programs: Option<Programs>) -> Arc<MakeBench> {
+    // Missing data comes from other nodes, never from the paths in the study.
+    Arc::new(move |creation, blobs, others| {
+        let made = if creation.spec.models.families().any(|name| registry.is_program(name)) {
+            programs.as_ref().ok_or(NO_PROGRAMS)?.workbench(
+                site.clone(),
+                creation,
+                blobs,
+                others,
+                &registry,
+            )
+        } else {
+            facts_of(creation)
+                .and_then(|facts| site.workbench(creation, &facts, blobs, others, &registry))
+        };
+        made.map_err(|error| error.to_string())
+    })
+}
+
+/// Why a node does not serve some studies.
+const NO_PROGRAMS: &str = "this node does not run user code: `node.python` is not set";

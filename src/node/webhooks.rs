@@ -1,0 +1,55 @@
+//! What the leading node does for studies that name an address (`run.webhook`): it tells the address when they
+//! come to rest. That it was told is a record, so that the next leader does not tell it again.
+
+use crate::cluster::{Client, RemoteStudy};
+use crate::error::Error;
+use crate::trackers::tell_webhook;
+use serde_json::Value as Json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use wallaby_actors::cluster::api_types::{Role, StudyInfo, WebhookTold};
+
+/// Between two looks at the studies.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Tells of studies as long as this process lives, whenever `node` leads, which is this one.
+pub(super) async fn tell(client: Arc<Client>, node: String) {
+    // What was told, by study: it may not be in the journal yet.
+    let mut told = BTreeMap::new();
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let nodes = client.nodes().await.unwrap_or_default();
+        if !nodes.iter().any(|it| it.name == node && it.role == Role::Leader) {
+            continue;
+        }
+        let studies = client.studies().await.unwrap_or_default();
+        for study in studies.iter().filter(|study| study.untold) {
+            if let Err(error) = tell_of(&client, study, &mut told).await {
+                tracing::debug!(%error, study = study.name, "its webhook is told later");
+            }
+        }
+    }
+}
+
+async fn tell_of(
+    client: &Arc<Client>,
+    study: &StudyInfo,
+    told: &mut BTreeMap<u64, WebhookTold>,
+) -> Result<(), Error> {
+    if told.get(&study.id).is_none_or(|told| told.records != study.records) {
+        let remote = RemoteStudy::read(Arc::clone(client), &study.name).await?;
+        let document: Json =
+            serde_json::from_str(&remote.study.creation.document).unwrap_or_default();
+        let address = document["run"]["webhook"].as_str().unwrap_or_default().to_owned();
+        let (name, records) = (study.name.clone(), remote.entries.len() as u64);
+        let telling =
+            tokio::task::spawn_blocking(move || tell_webhook(&address, &name, &Ok(remote.study)));
+        let why = telling.await.map_err(|error| Error::Unexpected(error.to_string()))?.err();
+        told.insert(study.id, WebhookTold { records, why });
+    }
+    if let Some(told) = told.get(&study.id) {
+        client.set_told(&study.name, told).await?;
+    }
+    Ok(())
+}

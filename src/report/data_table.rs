@@ -1,0 +1,181 @@
+//! What was understood of a study's data, for people: a line for each column, and why the task is
+//! what it is.
+
+use crate::api::responses::{Checked, Column};
+use crate::format::table::aligned;
+use crate::format::text::listed;
+use crate::run::advice::doubts;
+use crate::run::code::sources_of;
+use crate::run::launch::{Data, Understood};
+use crate::run::shards;
+use crate::study_file::search_words;
+use wallaby_core::value::Value;
+use wallaby_data::mistake::counted;
+use wallaby_data::{ColumnSummary, Problem, Task};
+use wallaby_train::program::FOLDER;
+
+/// More columns than this are shown together with neighbours that are treated alike.
+const LINES_MAX: usize = 40;
+
+/// So many rows are shown as they are.
+const FIRST_ROWS: usize = 5;
+
+/// The table, and what is learnt, a line each.
+pub(crate) fn data_table(understood: &Understood) -> String {
+    let Some(Table { source, mut columns, why, rows: [training, validation, test] }) =
+        Table::of(understood)
+    else {
+        return of_program(understood);
+    };
+    if columns.len() > LINES_MAX {
+        columns = merged(columns);
+    }
+    let head = ["column", "values", "missing", "encoding"].map(str::to_owned).to_vec();
+    let row = |column: ColumnSummary| {
+        let missing = if column.missing > 0 { column.missing.to_string() } else { "-".to_owned() };
+        vec![column.name, column.holds, missing, column.becomes]
+    };
+    let rows: Vec<Vec<String>> =
+        std::iter::once(head).chain(columns.into_iter().map(row)).collect();
+    let (target, task) =
+        (understood.problem.target.as_deref().unwrap_or("no target"), task(&understood.problem));
+    let test = if test > 0 { format!(", {test} test rows") } else { String::new() };
+    format!(
+        "{source}\n\n{}\n{task} of {target}: {why}\n{training} training rows, {validation} validation rows{test}\n",
+        aligned(&rows),
+    )
+}
+
+/// The same for programs, with what is searched.
+pub(crate) fn checked(understood: &Understood) -> Checked {
+    let search = search_line(understood);
+    let code = sources_of(&understood.file).paths().map(str::to_owned).collect();
+    let warnings = doubts(understood);
+    let Some(Table { source, columns, why, rows }) = Table::of(understood) else {
+        return Checked {
+            source: of_program(understood),
+            search,
+            code,
+            warnings,
+            ..Checked::default()
+        };
+    };
+    let column =
+        |ColumnSummary { name, holds, missing, becomes }| Column { name, holds, missing, becomes };
+    Checked {
+        source,
+        columns: columns.into_iter().map(column).collect(),
+        first: match &understood.data {
+            // Without them the rest is as true.
+            Data::Preprocessed(plan) => plan.first_rows(FIRST_ROWS).unwrap_or_default(),
+            _ => Vec::new(),
+        },
+        target: understood.problem.target.clone(),
+        task: Some(task(&understood.problem)),
+        why: Some(why),
+        rows: Some(rows),
+        search,
+        code,
+        warnings,
+    }
+}
+
+/// What was understood of a table.
+struct Table {
+    source: String,
+    columns: Vec<ColumnSummary>,
+    why: String,
+    rows: [usize; 3],
+}
+
+impl Table {
+    fn of(understood: &Understood) -> Option<Self> {
+        let (source, columns, why, rows) = match &understood.data {
+            Data::Preprocessed(plan) => {
+                (plan.source.clone(), plan.columns(), &*plan.why, plan.rows())
+            }
+            Data::Raw(plan) if plan.problem.task == Task::Own => {
+                (plan.source(), plan.columns(), "the class computes the metrics", plan.rows())
+            }
+            Data::Raw(plan) => {
+                (plan.source(), plan.columns(), "data.task overrides it", plan.rows())
+            }
+            _ => return None,
+        };
+        Some(Self { source, columns, why: why.to_owned(), rows })
+    }
+}
+
+fn task(problem: &Problem) -> String {
+    match &problem.task {
+        Task::Classification { labels } => format!("classification into {} classes", labels.len()),
+        Task::Regression => "regression".to_owned(),
+        Task::Own => "a custom task".to_owned(),
+    }
+}
+
+/// What runs, and where.
+fn of_program(understood: &Understood) -> String {
+    match &understood.data {
+        Data::Reused(_) => return "data of another study\n".to_owned(),
+        Data::Files(files) => {
+            return shards::summary(&files.manifest().1).unwrap_or_default() + "\n";
+        }
+        _ => {}
+    }
+    let setting = |name: &str| understood.spec.models.0.iter().find_map(|model| model.get(name));
+    let program = ["command", "function"].into_iter().find_map(setting);
+    let [program, folder] = [program, setting(FOLDER)].map(|it| it.and_then(Value::as_text));
+    let (sources, folder) = (sources_of(&understood.file), folder.unwrap_or_default());
+    let place = match understood.archive {
+        Some(_) => format!("a snapshot of {folder}"),
+        None if sources.is_empty() => folder.to_owned(),
+        None => {
+            format!("{folder}, and pauses if one of these changes: {}", listed(sources.paths()))
+        }
+    };
+    format!("{}\nruns in {place}\n", program.unwrap_or_default())
+}
+
+/// Neighbours that become the same are one line: `pixel_0 … pixel_783`.
+fn merged(columns: Vec<ColumnSummary>) -> Vec<ColumnSummary> {
+    let mut lines: Vec<(ColumnSummary, usize, String)> = Vec::new();
+    for column in columns {
+        match lines.last_mut() {
+            Some((first, count, last)) if first.becomes == column.becomes => {
+                *count += 1;
+                last.clone_from(&column.name);
+                first.missing += column.missing;
+            }
+            _ => {
+                let name = column.name.clone();
+                lines.push((column, 1, name));
+            }
+        }
+    }
+    let line = |(first, count, last): (ColumnSummary, usize, String)| match count {
+        1 => first,
+        count => ColumnSummary {
+            name: format!("{} … {last}", first.name),
+            holds: format!("{count} columns"),
+            ..first
+        },
+    };
+    lines.into_iter().map(line).collect()
+}
+
+/// What is searched, in a line.
+pub(crate) fn search_line(understood: &Understood) -> String {
+    let spec = &understood.spec;
+    let partitions = understood.data.partitions();
+    let names: Vec<&str> = spec.search.space.domains.keys().map(String::as_str).collect();
+    format!(
+        "{} trials of {} × {} epochs over {}; {}; searched: {}",
+        spec.trials_max(),
+        spec.models.families().collect::<Vec<_>>().join(" or "),
+        spec.budget.epochs,
+        counted(partitions as u64, "partition", "partitions"),
+        search_words(spec),
+        if names.is_empty() { "nothing".to_owned() } else { names.join(", ") },
+    )
+}

@@ -1,0 +1,244 @@
+//! Everything worth knowing of one run, in words and as JSON. Tells only what the journal and
+//! the folder say; changes nothing.
+
+use crate::api::responses::{self, Sizes};
+use crate::error::Error;
+use crate::format::moment;
+use crate::format::table::aligned;
+use crate::format::text::{
+    bytes_text, domain_text, duration, end_word, number, numerics_text, one_of,
+};
+use crate::report::progress::problem_lines;
+use crate::report::ranking::without_best;
+use crate::run::folder::weigh;
+use crate::run::overview::{Progress, State};
+use crate::run::recorded::{Facts, Recorded};
+use crate::run::results;
+use crate::run::shards;
+use crate::study_file::search_words;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
+use wallaby_actors::cluster::api_types::FailureGroup;
+use wallaby_core::models::{FAMILY, family_of};
+use wallaby_core::record::Conclusion;
+use wallaby_core::space::{Condition, Domain};
+use wallaby_core::spec::SamplerKind;
+use wallaby_core::study::Phase;
+use wallaby_core::value::Config;
+use wallaby_data::Task;
+
+/// A run with its facts.
+pub(crate) struct Description<'a> {
+    recorded: &'a Recorded,
+    facts: Facts,
+    state: State,
+    progress: Progress,
+    sizes: Sizes,
+}
+
+impl<'a> Description<'a> {
+    /// Of a run that was read.
+    ///
+    /// # Errors
+    /// A journal whose facts make no sense.
+    pub(crate) fn of(recorded: &'a Recorded) -> Result<Self, Error> {
+        let (facts, state) = (recorded.facts()?, State::of(recorded));
+        let progress = Progress::of(recorded);
+        let folder = &recorded.folder;
+        let (blob_count, blobs) = weigh(&folder.blobs());
+        let journal = std::fs::metadata(folder.journal()).map_or(0, |file| file.len());
+        let sizes = Sizes { journal, blobs, blob_count, whole: weigh(folder.path()).1 };
+        Ok(Self { recorded, facts, state, progress, sizes })
+    }
+
+    /// For people: a fact a line.
+    pub(crate) fn text(&self) -> String {
+        let study = &self.recorded.study;
+        let (done, all) = study.extent();
+        let best = self.recorded.study.best().map(|(id, best)| {
+            format!("{} {} ({id}, {})", self.progress.metric, number(best.value), best.epoch)
+        });
+        let percent = (100.0 * done / all.max(1.0)).floor();
+        let mut facts = vec![
+            ("run", self.recorded.title()),
+            ("study", format!("{}, seed {}", study.creation.spec.name, study.creation.spec.seed)),
+            ("state", self.state_text()),
+            ("label", self.label_text()),
+            ("progress", format!("{percent}%, {} units", study.commits)),
+            ("trials", self.trials_text()),
+            ("best", best.unwrap_or_else(|| without_best(study))),
+            ("data", self.data_text()),
+        ];
+        let heads = std::iter::once("problems").chain(std::iter::repeat(""));
+        facts.extend(heads.zip(problem_lines(study, &self.recorded.title())));
+        facts.extend(self.model_lines());
+        facts.push(("search", self.search_text()));
+        facts.extend(self.space_lines());
+        facts.extend(self.importance_lines());
+        let classes = study.numerics.len() + study.other_numerics.len();
+        facts.extend((classes > 1).then(|| ("numerics", numerics_text(study))));
+        facts.push(("time", self.time_text()));
+        if self.recorded.distant.is_none() {
+            facts.push(("size", self.size_text()));
+        }
+        let rows = facts.into_iter().map(|(name, fact)| vec![name.to_owned(), fact]);
+        aligned(&rows.collect::<Vec<_>>())
+    }
+
+    fn state_text(&self) -> String {
+        match &self.state {
+            State::Running(process) if !process.is_empty() => {
+                format!("running, process {process}")
+            }
+            State::Paused(why) => format!("paused ({why})"),
+            state => state.word().to_owned(),
+        }
+    }
+
+    fn label_text(&self) -> String {
+        let label = self.recorded.label();
+        let tags = label.tags.iter().map(|tag| format!("#{tag}")).chain([label.note.clone()]);
+        let text = tags.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" ");
+        if text.is_empty() { "-".to_owned() } else { text }
+    }
+
+    /// How many trials there are of each end.
+    fn ends(&self) -> BTreeMap<&'static str, u64> {
+        let mut ends = BTreeMap::new();
+        for trial in &self.recorded.study.trials {
+            *ends.entry(end_word(trial.end.as_ref())).or_default() += 1;
+        }
+        ends
+    }
+
+    fn trials_text(&self) -> String {
+        let ends = self.ends().into_iter().map(|(word, count)| format!("{count} {word}"));
+        let epochs = self.recorded.study.creation.spec.budget.epochs;
+        let ends = ends.collect::<Vec<_>>().join(", ");
+        format!("{} × {epochs} epochs: {ends}", self.progress.trials)
+    }
+
+    fn data_text(&self) -> String {
+        let manifest = &self.recorded.study.creation.manifest;
+        let rows: u64 = manifest.partitions.iter().map(|partition| partition.rows).sum();
+        let task = match &self.facts.problem.task {
+            Task::Classification { labels } => format!("{} classes", labels.len()),
+            Task::Regression => "regression".to_owned(),
+            Task::Own if self.facts.table.is_some() => "a custom task".to_owned(),
+            Task::Own => {
+                return shards::summary(manifest).unwrap_or("loaded by your code".to_owned());
+            }
+        };
+        format!(
+            "{rows} training rows in {} partitions, {} validation rows, {} features, {task}",
+            manifest.partitions.len(),
+            manifest.validation.rows,
+            self.facts.features(),
+        )
+    }
+
+    /// Each family with its fixed settings.
+    fn model_lines(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let line = |model: &Config| {
+            let fixed = model.iter().filter(|(name, _)| *name != FAMILY);
+            let fixed: Vec<String> = fixed.map(|(name, value)| format!("{name} {value}")).collect();
+            let colon = if fixed.is_empty() { "" } else { ": " };
+            format!("{}{colon}{}", family_of(model).unwrap_or_default(), fixed.join(", "))
+        };
+        let heads = std::iter::once("model").chain(std::iter::repeat(""));
+        heads.zip(self.recorded.study.creation.spec.models.0.iter().map(line))
+    }
+
+    fn search_text(&self) -> String {
+        search_words(&self.recorded.study.creation.spec)
+    }
+
+    fn space_lines(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let space = &self.recorded.study.creation.spec.search.space;
+        let line = |(name, domain): (&String, &Domain)| {
+            let conditions = space.conditions.get(name).into_iter().flatten().map(condition_text);
+            let conditions: String = conditions.collect();
+            format!("{name}: {}{conditions}", domain_text(domain))
+        };
+        let limits = space.constraints.iter().map(ToString::to_string);
+        let heads = std::iter::once("space").chain(std::iter::repeat(""));
+        heads.zip(space.domains.iter().map(line).chain(limits))
+    }
+
+    /// The parameters that matter most first, with their shares.
+    fn importance_lines(&self) -> Vec<(&'static str, String)> {
+        let importance = self.recorded.study.importance().unwrap_or_default();
+        let mut shares: Vec<(&str, f64)> = importance.into_iter().collect();
+        shares.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+        let lines =
+            shares.into_iter().map(|(name, share)| format!("{:3.0}% {name}", 100.0 * share));
+        std::iter::once("importance").chain(std::iter::repeat("")).zip(lines).collect()
+    }
+
+    fn time_text(&self) -> String {
+        let seconds = duration(self.recorded.study.active_millis as f64 / 1000.0);
+        let (began, last) =
+            (moment::minute(self.progress.began), moment::minute(self.progress.last));
+        format!("{seconds} of running, started {began}, last {last} (UTC)")
+    }
+
+    fn size_text(&self) -> String {
+        let Sizes { journal, blobs, blob_count, whole } = self.sizes;
+        let (journal, blobs, whole) = (bytes_text(journal), bytes_text(blobs), bytes_text(whole));
+        format!("{whole}: journal {journal}, {blob_count} blobs {blobs}")
+    }
+
+    /// For scripts.
+    pub(crate) fn printed(&self) -> responses::Study {
+        let (recorded, study) = (self.recorded, &self.recorded.study);
+        let manifest = &study.creation.manifest;
+        let document: Json = serde_json::from_str(&study.creation.document).unwrap_or(Json::Null);
+        let weights = results::weights_digest(&recorded.folder);
+        let causes = recorded.distant.iter().flat_map(|distant| &distant.info.causes);
+        let causes: Vec<String> =
+            causes.map(|cause| format!("{}; {}", cause.words, cause.help)).collect();
+        let why = match (&self.state, &study.phase) {
+            (State::Paused(why), _) => Some(why.clone()),
+            (_, Phase::Ended(Conclusion::Cancelled)) => Some("it was cancelled".to_owned()),
+            _ => (!causes.is_empty()).then(|| causes.join("\n")),
+        };
+        let search = &study.creation.spec.search;
+        let owned = |(name, share): (&str, f64)| (name.to_owned(), share);
+        responses::Study {
+            run: recorded.title(),
+            study: study.creation.spec.name.clone(),
+            fingerprint: study.creation.fingerprint.to_string(),
+            state: self.state.word(),
+            process: self.state.process(),
+            why,
+            done: self.progress.done,
+            units: study.commits,
+            trials: self.progress.trials,
+            epochs: study.creation.spec.budget.epochs,
+            trials_by_end: self.ends(),
+            grid_points: search.space.grid_len().filter(|_| search.sampler == SamplerKind::Grid),
+            failures: FailureGroup::all_of(study),
+            warnings: study.warnings.keys().cloned().collect(),
+            repeated_epochs: study.repeated_epochs,
+            best: recorded.best_trial(weights),
+            importance: study.importance().map(|shares| shares.into_iter().map(owned).collect()),
+            data: responses::Data {
+                rows: manifest.partitions.iter().map(|partition| partition.rows).sum(),
+                partitions: manifest.partitions.len(),
+                validation_rows: manifest.validation.rows,
+                problem: json!(self.facts.problem),
+            },
+            document,
+            label: recorded.label(),
+            priority: recorded.distant.as_ref().map(|distant| distant.info.priority),
+            began: moment::iso(self.progress.began),
+            last: moment::iso(self.progress.last),
+            seconds: self.progress.seconds,
+            sizes: recorded.distant.is_none().then_some(self.sizes),
+        }
+    }
+}
+
+fn condition_text(condition: &Condition) -> String {
+    format!(", if {} is {}", condition.parameter, one_of(&condition.values))
+}

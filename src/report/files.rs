@@ -1,0 +1,28 @@
+//! The tables and the HTML report that a run leaves in its folder.
+
+use super::html;
+use super::progress::metrics_csv;
+use super::ranking::trials;
+use crate::error::Error;
+use crate::run::folder::RunFolder;
+use crate::run::recorded::Facts;
+use wallaby_core::record::Entry;
+use wallaby_core::study::Study;
+
+/// Writes `trials.csv` and `metrics.csv`.
+pub(crate) fn write_tables(folder: &RunFolder, study: &Study, facts: &Facts) -> Result<(), Error> {
+    let metrics = &facts.metrics(study);
+    folder.write("trials.csv", &trials(study, metrics).to_csv())?;
+    Ok(folder.write("metrics.csv", metrics_csv(study, metrics).as_bytes())?)
+}
+
+/// Writes `report.html`; `entries` is the whole journal.
+pub(crate) fn write_report(
+    folder: &RunFolder,
+    entries: &[Entry],
+    study: &Study,
+    facts: &Facts,
+) -> Result<(), Error> {
+    let page = html::html(study, &html::Past::of(entries), facts, folder.label());
+    Ok(folder.write(html::FILE, page.as_bytes())?)
+}

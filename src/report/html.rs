@@ -1,0 +1,181 @@
+//! `report.html`: one page that shows a whole run and needs nothing else to be shown.
+//! Puts the page together; what it says comes from the journal alone, by `report/*.rs`, and what
+//! it looks like from `report/page/`. Never touches a file.
+
+mod facts;
+mod numbers;
+mod objectives;
+mod parameters;
+mod past;
+mod rungs;
+mod running_time;
+mod trials;
+mod units;
+mod view;
+
+use crate::run::recorded::Facts;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use wallaby_core::cluster::label::Label;
+use wallaby_core::ids::TrialId;
+use wallaby_core::spec::{Direction, Objective};
+use wallaby_core::study::Study;
+
+pub(crate) use past::Past;
+pub(crate) use view::View;
+
+use facts::{Best, Fact};
+use numbers::short;
+use objectives::ObjectiveResults;
+use parameters::Axis;
+use trials::Trials;
+use units::Units;
+
+/// The page's name in a run folder.
+pub(crate) const FILE: &str = "report.html";
+
+pub(crate) const STYLE: &str = include_str!("page/page.css");
+const FRAME: &str = include_str!("page/page.html");
+pub(crate) const LIBRARY: &str = include_str!("vendor/echarts-5.5.1.min.js");
+const CHOSEN: &str = include_str!("page/chosen.js");
+const TABS: &str = include_str!("page/tabs.js");
+/// They draw the page, each time anew.
+const SCRIPTS: [&str; 16] = [
+    include_str!("page/data.js"),
+    include_str!("page/look.js"),
+    include_str!("page/tables.js"),
+    include_str!("page/compared.js"),
+    include_str!("page/trials.js"),
+    include_str!("page/parameters.js"),
+    include_str!("page/importance.js"),
+    include_str!("page/contour.js"),
+    include_str!("page/distribution.js"),
+    include_str!("page/front.js"),
+    include_str!("page/rungs.js"),
+    include_str!("page/lineage.js"),
+    include_str!("page/timeline.js"),
+    include_str!("page/overview.js"),
+    include_str!("page/configuration.js"),
+    include_str!("page/main.js"),
+];
+
+/// Everything that the page shows.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Figures")]
+pub(crate) struct Content {
+    name: String,
+    wallaby: &'static str,
+    metric: String,
+    maximize: bool,
+    /// The other objectives.
+    others: Vec<Goal>,
+    /// The results by each of the other objectives, in the same order.
+    other_results: Vec<ObjectiveResults>,
+    /// The trial budget.
+    trials_max: u64,
+    epochs: u32,
+    facts: Vec<Fact>,
+    best: Option<Best>,
+    parameters: Vec<Axis>,
+    /// How much each parameter matters, if the results tell.
+    importance: Option<Vec<Option<f64>>>,
+    trials: Trials,
+    /// What people say of some of them.
+    notes: BTreeMap<TrialId, String>,
+    /// The trials that no other one beats in everything, if there are several objectives.
+    front: Vec<u32>,
+    rungs: BTreeMap<u32, Vec<u32>>,
+    units: Units,
+    /// Running time at the end of the last unit, in milliseconds.
+    last: u64,
+    /// Running time at which the study was interrupted, in milliseconds.
+    interruptions: Vec<u64>,
+}
+
+/// An objective.
+#[derive(Serialize, JsonSchema)]
+struct Goal {
+    metric: String,
+    maximize: bool,
+}
+
+/// The page of a run.
+pub(crate) fn html(study: &Study, past: &Past, facts: &Facts, label: Label) -> String {
+    // Text of users can end a script only by `<`, which JSON lets us write as an escape; everything shown is
+    // set as text, never as HTML.
+    let content = content(study, past, facts, label, &View::default());
+    let json = serde_json::to_string(&content)
+        .expect("strings and numbers are JSON")
+        .replace('<', "\\u003c");
+    let drawing =
+        scripts() + "show(JSON.parse(document.getElementById(\"content\").textContent));\n";
+    page(&format!("<script>{LIBRARY}</script>"), &json, &drawing)
+}
+
+/// `show(content)` draws the page, or draws it anew.
+pub(crate) fn scripts() -> String {
+    format!("{CHOSEN}\n{TABS}\nfunction show(content) {{\n{}}}\n", SCRIPTS.concat())
+}
+
+/// What the page shows.
+pub(crate) fn content(
+    study: &Study,
+    past: &Past,
+    facts: &Facts,
+    label: Label,
+    view: &View,
+) -> Content {
+    let spec = &study.creation.spec;
+    let units = Units::of(past, view);
+    let front = if spec.others.is_empty() { Vec::new() } else { study.front() };
+    Content {
+        name: spec.name.clone(),
+        wallaby: env!("CARGO_PKG_VERSION"),
+        metric: spec.objective.metric.clone(),
+        maximize: spec.objective.direction == Direction::Maximize,
+        others: spec.others.iter().map(goal).collect(),
+        other_results: spec.others.iter().map(|it| ObjectiveResults::of(study, it)).collect(),
+        trials_max: study.trials_max(),
+        epochs: spec.budget.epochs,
+        facts: facts::facts(study, facts, units.slots().len()),
+        best: facts::best(study),
+        parameters: parameters::axes(study),
+        importance: study.importance().map(|shares| shares.into_values().map(short).collect()),
+        trials: Trials::of(study, past, view),
+        notes: label.trials,
+        front: front.iter().map(|trial| trial.id.0).collect(),
+        rungs: rungs::rungs(study),
+        units,
+        last: past.last,
+        interruptions: past.time.interruptions(),
+    }
+}
+
+fn goal(objective: &Objective) -> Goal {
+    let maximize = objective.direction == Direction::Maximize;
+    Goal { metric: objective.metric.clone(), maximize }
+}
+
+/// The page with these parts.
+pub(crate) fn page(library: &str, json: &str, scripts: &str) -> String {
+    let parts = [
+        ("/*style*/", STYLE),
+        ("<!--library-->", library),
+        ("/*content*/", json),
+        ("/*scripts*/", scripts),
+    ];
+    let mut page = String::with_capacity(library.len() + json.len() + (1 << 17));
+    let mut rest = FRAME;
+    for (place, text) in parts {
+        let (before, after) = rest.split_once(place).expect("the frame has a place for each part");
+        page += before;
+        page += text;
+        rest = after;
+    }
+    page + rest
+}
+
+#[cfg(test)]
+#[path = "html_tests.rs"]
+mod tests;

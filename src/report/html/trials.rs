@@ -1,0 +1,124 @@
+//! The trials as columns: rank, end, and their metrics by epoch.
+
+use super::numbers::{differences, short};
+use super::past::Past;
+use super::view::View;
+use crate::format::text::end_word;
+use crate::run::results::best_result;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use wallaby_core::record::End;
+use wallaby_core::spec::Direction;
+use wallaby_core::study::Study;
+use wallaby_core::trial::Trial;
+
+/// All trials. Lists are indexed by their numbers; what is not told of all has the number as its key.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub(super) struct Trials {
+    /// Their numbers, best first.
+    ranking: Vec<u32>,
+    ends: Vec<&'static str>,
+    /// Of those that go on from another one's state: which one, and the epoch at whose end that was.
+    from: BTreeMap<u32, (u32, u32)>,
+    /// Why those failed that did.
+    failures: BTreeMap<u32, String>,
+    objective: Vec<Option<f64>>,
+    best_epoch: Vec<Option<u32>>,
+    /// How many epochs of each were validated.
+    epochs: Vec<usize>,
+    /// The other metrics at the best epoch.
+    at_best: BTreeMap<String, Vec<Option<f64>>>,
+    /// Values by epoch, for each metric.
+    curves: BTreeMap<String, BTreeMap<u32, Vec<Option<f64>>>>,
+    /// Running time in milliseconds at which each of these epochs was validated, as differences.
+    validated: BTreeMap<u32, Vec<i64>>,
+    /// Running time in milliseconds, and the objective that was the best one from then on.
+    best_so_far: Vec<(u64, Option<f64>)>,
+}
+
+impl Trials {
+    /// The trials of a study.
+    pub(super) fn of(study: &Study, past: &Past, view: &View) -> Self {
+        let trials = &study.trials;
+        let best = |trial: &Trial| trial.best;
+        let from =
+            |trial: &Trial| trial.from.map(|(donor, epoch)| (trial.id.0, (donor.0, epoch.0)));
+        let ranking: Vec<u32> = study.ranking().iter().map(|trial| trial.id.0).collect();
+        let told = view.curves(&ranking);
+        let told: Vec<&Trial> = trials.iter().filter(|trial| told.contains(&trial.id.0)).collect();
+        let results = trials.iter().flat_map(|trial| &trial.results);
+        // One after the other: they are few, and named often.
+        let mut names: BTreeSet<&String> = BTreeSet::new();
+        names.extend(results.flat_map(|result| result.metrics.keys()));
+        let at_best = |name: &String| {
+            let value = |trial| short(*best_result(trial)?.metrics.get(name)?);
+            trials.iter().map(|trial| trial.best.and_then(|_| value(trial))).collect()
+        };
+        let objective = &study.creation.spec.objective.metric;
+        let others = names.iter().filter(|name| **name != objective);
+        Self {
+            ranking,
+            ends: trials.iter().map(|trial| end_word(trial.end.as_ref())).collect(),
+            from: trials.iter().filter_map(from).collect(),
+            failures: trials.iter().filter_map(failure).collect(),
+            objective: trials.iter().map(|trial| short(best(trial)?.value)).collect(),
+            best_epoch: trials.iter().map(|trial| Some(best(trial)?.epoch.0)).collect(),
+            epochs: trials.iter().map(|trial| trial.results.len()).collect(),
+            at_best: others.map(|name| ((*name).clone(), at_best(name))).collect(),
+            curves: names.iter().map(|name| ((*name).clone(), curves(&told, name))).collect(),
+            validated: told.iter().map(|trial| (trial.id.0, validated(trial, past))).collect(),
+            best_so_far: best_so_far(study, past),
+        }
+    }
+}
+
+fn failure(trial: &Trial) -> Option<(u32, String)> {
+    match &trial.end {
+        Some(End::Failed(failure)) => Some((trial.id.0, failure.to_string())),
+        _ => None,
+    }
+}
+
+fn curves(trials: &[&Trial], name: &str) -> BTreeMap<u32, Vec<Option<f64>>> {
+    let curve = |trial: &&Trial| {
+        let values = trial.results.iter().map(|result| result.metrics.get(name));
+        (trial.id.0, values.map(|value| value.copied().and_then(short)).collect())
+    };
+    trials.iter().map(curve).collect()
+}
+
+fn validated(trial: &Trial, past: &Past) -> Vec<i64> {
+    let when = |epoch| past.validated.get(&(trial.id, epoch)).map_or(0, |at| past.time.at(*at));
+    differences(trial.results.iter().map(|result| when(result.epoch)))
+}
+
+fn best_so_far(study: &Study, past: &Past) -> Vec<(u64, Option<f64>)> {
+    let objective = &study.creation.spec.objective;
+    let results =
+        study.trials.iter().flat_map(|trial| trial.results.iter().map(move |it| (trial, it)));
+    let told = results.filter_map(|(trial, result)| {
+        let at = past.validated.get(&(trial.id, result.epoch))?;
+        let value = match study.creation.spec.ranking {
+            None => *result.metrics.get(&objective.metric)?,
+            Some(_) => {
+                trial.best.filter(|best| best.epoch == result.epoch && !best.is_provisional)?.value
+            }
+        };
+        Some((*at, value))
+    });
+    let mut told: Vec<_> = told.filter(|(_, value)| value.is_finite()).collect();
+    told.sort_by_key(|(at, _)| *at);
+    let mut best: Option<f64> = None;
+    told.retain(|(_, value)| {
+        let is_better = best.is_none_or(|best| match objective.direction {
+            Direction::Maximize => *value > best,
+            Direction::Minimize => *value < best,
+        });
+        if is_better {
+            best = Some(*value);
+        }
+        is_better
+    });
+    told.into_iter().map(|(at, value)| (past.time.at(at), short(value))).collect()
+}

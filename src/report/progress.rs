@@ -1,0 +1,48 @@
+//! What a run shows while it runs. One implementation a manner.
+
+mod events;
+mod live;
+mod metrics_file;
+mod news;
+mod pace;
+mod plain;
+mod problems;
+mod warnings;
+
+pub(crate) use events::{Events, event_now};
+pub(crate) use live::{Live, Stage, Surroundings};
+pub(crate) use metrics_file::{MetricsFile, metrics_csv};
+pub(crate) use plain::Plain;
+pub(crate) use problems::{failure_lines, problem_lines};
+pub(crate) use warnings::Warnings;
+
+use wallaby_core::ids::{Moment, SlotId};
+use wallaby_core::record::Entry;
+use wallaby_core::study::Study;
+use wallaby_core::unit::Unit;
+
+/// A unit under way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Running {
+    /// Where.
+    pub(crate) slot: SlotId,
+    /// What.
+    pub(crate) unit: Unit,
+    /// Since when, on the leader's clock.
+    pub(crate) since: Moment,
+}
+
+/// Sees every record of a study in order, each with the study as it is after it.
+pub(crate) trait Progress: Send {
+    /// A record has become durable.
+    fn entry(&mut self, study: &Study, entry: &Entry);
+}
+
+/// Several at once.
+pub(crate) struct All(pub(crate) Vec<Box<dyn Progress>>);
+
+impl Progress for All {
+    fn entry(&mut self, study: &Study, entry: &Entry) {
+        self.0.iter_mut().for_each(|progress| progress.entry(study, entry));
+    }
+}

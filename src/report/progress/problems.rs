@@ -1,0 +1,60 @@
+//! What went wrong in a study, for closing lines, `status` and `show`.
+
+use crate::format::text::listed;
+use wallaby_actors::cluster::api_types::FailureGroup;
+use wallaby_core::record::Conclusion;
+use wallaby_core::study::{Phase, Study};
+use wallaby_data::mistake::counted;
+use wallaby_programs::template::quoted;
+
+const GROUPS_MAX: usize = 10;
+
+/// The number of failed trials, then a line per error. Empty if none has failed.
+pub(crate) fn failure_lines(groups: &[FailureGroup], study: &str) -> Vec<String> {
+    let failed: usize = groups.iter().map(|group| group.trials.len()).sum();
+    let (count, study) = (counted(failed as u64, "trial", "trials"), quoted(study));
+    let head = (failed > 0)
+        .then(|| format!("{count} failed; `wallaby retry {study}` runs failed trials again"));
+    let lines = groups.iter().take(GROUPS_MAX).map(|FailureGroup { error, trials }| {
+        let word = if trials.len() == 1 { "trial" } else { "trials" };
+        format!("  {} × {error} [{word} {}]", trials.len(), listed(trials))
+    });
+    let more = (groups.len() > GROUPS_MAX)
+        .then(|| format!("  and {} other errors", groups.len() - GROUPS_MAX));
+    let has_timeouts = groups.iter().any(|group| group.error.contains("budget.trial_timeout"));
+    let longer = has_timeouts.then(|| {
+        format!("  `wallaby extend {study} --trial-timeout TIME` raises that limit first")
+    });
+    head.into_iter().chain(lines).chain(more).chain(longer).collect()
+}
+
+/// Failures, warnings about the program, and repeated epochs.
+pub(crate) fn problem_lines(study: &Study, title: &str) -> Vec<String> {
+    if study.phase == Phase::Ended(Conclusion::Misread) {
+        return Vec::new();
+    }
+    let mut lines = failure_lines(&FailureGroup::all_of(study), title);
+    if study.gave_up() {
+        lines.push(format!(
+            "the study ended after {} of {} trials, as all failed with the same error",
+            study.trials.len(),
+            study.trials_max()
+        ));
+    }
+    for (_, error) in study.health.quarantined() {
+        lines.push(format!("a node was quarantined, see `wallaby status`: {error}"));
+    }
+    for (warning, trials) in &study.warnings {
+        lines.push(format!(
+            "warning, {}: {warning}",
+            counted(trials.len() as u64, "trial", "trials")
+        ));
+    }
+    if study.repeated_epochs > 0 {
+        lines.push(format!(
+            "{} repeated after restarts",
+            counted(study.repeated_epochs, "epoch", "epochs")
+        ));
+    }
+    lines
+}

@@ -1,0 +1,192 @@
+//! The ranking of a study's trials: as a table for people, as sheets for programs.
+
+use crate::format::sheet::{Cell, Sheet};
+use crate::format::table::{aligned, fitting};
+use crate::format::text::{end_word, number};
+use crate::run::results::best_result;
+use schemars::{Schema, SchemaGenerator, json_schema};
+use std::collections::BTreeSet;
+use wallaby_core::ids::TrialId;
+use wallaby_core::record::End;
+use wallaby_core::spec::Spec;
+use wallaby_core::study::Study;
+use wallaby_core::trial::{EpochResult, Trial};
+use wallaby_core::value::{Config, Value};
+use wallaby_train::program::is_about_program;
+
+/// How many trials the table shows.
+const ROWS_MAX: usize = 20;
+
+/// The columns that a table always has: those before the parameters.
+const COLUMNS_MIN: usize = 5;
+
+/// The best trials, one a line, with the searched parameters; on a terminal of `width` characters
+/// as many of them as fit.
+pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
+    let objective = &study.creation.spec.objective;
+    let searched: Vec<&str> =
+        study.creation.spec.search.space.domains.keys().map(String::as_str).collect();
+    let mut head = vec!["rank", "trial", objective.metric.as_str(), "epoch", "end"];
+    head.extend(&searched);
+    let ranking = study.ranking();
+    let over_limits = |trial: &&Trial| trial.best.is_none() && !trial.results.is_empty();
+    let is_any_over = ranking.iter().take(ROWS_MAX).any(over_limits);
+    let mut rows = vec![head.into_iter().map(str::to_owned).collect::<Vec<String>>()];
+    for (rank, trial) in ranking.iter().take(ROWS_MAX).enumerate() {
+        rows.push(row(rank + 1, trial, &objective.metric, &searched));
+    }
+    let columns = rows[0].len();
+    let shown = width.map_or(columns, |width| fitting(&rows, width).max(COLUMNS_MIN));
+    rows.iter_mut().for_each(|row| row.truncate(shown));
+    let mut text = aligned(&rows);
+    if is_any_over {
+        text += "in brackets: breaks objective.limits\n";
+    }
+    if shown < columns {
+        text += &format!("… and {} more columns in trials.csv\n", columns - shown);
+    }
+    if ranking.len() > ROWS_MAX {
+        text += &format!("… and {} more trials in trials.csv\n", ranking.len() - ROWS_MAX);
+    }
+    text
+}
+
+fn row(rank: usize, trial: &Trial, metric: &str, searched: &[&str]) -> Vec<String> {
+    let dash = || "-".to_owned();
+    let result = best_result(trial);
+    let value = result.and_then(|result| result.metrics.get(metric)).map(|value| number(*value));
+    let value = value.map(|it| if trial.best.is_some() { it } else { format!("({it})") });
+    let mut row = vec![
+        rank.to_string(),
+        trial.id.0.to_string(),
+        value.unwrap_or_else(dash),
+        result.map_or_else(dash, |result| result.epoch.0.to_string()),
+        end_word(trial.end.as_ref()).to_owned(),
+    ];
+    row.extend(searched.iter().map(|name| trial.config.get(*name).map_or_else(dash, short)));
+    row
+}
+
+/// A value short enough for a table.
+pub(crate) fn short(value: &Value) -> String {
+    match value {
+        Value::Float(value) => number(*value),
+        other => other.to_string(),
+    }
+}
+
+/// Every trial, best first: number, from whose state it went on, end, epochs, objective and its epoch, the metrics of that
+/// epoch, the configuration, the BLAKE3 of the final state, why it failed. What `trials.csv` holds.
+pub(crate) fn trials(study: &Study, metrics: &[&str]) -> Sheet {
+    let metrics = with_train_loss(metrics);
+    let names: BTreeSet<&String> =
+        study.trials.iter().flat_map(|trial| settings(&trial.config)).collect();
+    let mut columns: Vec<String> =
+        ["rank", "trial", "from", "end", "epochs", "objective", "best_epoch"]
+            .map(str::to_owned)
+            .into();
+    columns.extend(metrics.iter().cloned());
+    columns.extend(names.iter().map(|name| format!("config.{name}")));
+    columns.extend(["state", "failure"].map(str::to_owned));
+    let ranking = study.ranking().into_iter().enumerate();
+    let rows = ranking.map(|(at, trial)| cells(at + 1, trial, &metrics, &names)).collect();
+    Sheet { columns, rows }
+}
+
+/// What [`trials`] is as JSON. No type can say it, since the columns depend on the study.
+pub(crate) fn trials_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({"type": "array", "items": {
+        "title": "Trial",
+        "description": "Also has each metric of its best epoch, and `config.NAME` for each parameter",
+        "type": "object",
+        "properties": {
+            "rank": {"type": "integer"},
+            "trial": {"type": "integer"},
+            "from": {"type": ["integer", "null"], "description": "The trial whose checkpoint it continued from"},
+            "end": {"type": "string", "description": "How it ended"},
+            "epochs": {"type": "integer"},
+            "objective": {"type": ["number", "null"]},
+            "best_epoch": {"type": ["integer", "null"]},
+            "state": {"type": ["string", "null"], "description": "The hash of its last checkpoint"},
+            "failure": {"type": ["string", "null"]},
+        },
+        "required": ["rank", "trial", "from", "end", "epochs", "objective", "best_epoch", "state", "failure"],
+    }})
+}
+
+/// The names of what is set for a trial.
+fn settings(config: &Config) -> impl Iterator<Item = &String> {
+    config.keys().filter(|name| !is_about_program(config, name))
+}
+
+/// The same of the trials that no other one beats in all objectives.
+pub(crate) fn front(study: &Study, metrics: &[&str]) -> Sheet {
+    let front: BTreeSet<TrialId> = study.front().iter().map(|trial| trial.id).collect();
+    let mut sheet = trials(study, metrics);
+    let mut is_in_front = study.ranking().into_iter().map(|trial| front.contains(&trial.id));
+    sheet.rows.retain(|_| is_in_front.next() == Some(true));
+    sheet
+}
+
+fn cells(rank: usize, trial: &Trial, metrics: &[String], names: &BTreeSet<&String>) -> Vec<Cell> {
+    let best = best_result(trial);
+    let mut cells = vec![
+        whole(rank),
+        whole(trial.id.0),
+        trial.from.and_then(|(donor, _)| whole(donor.0)),
+        Some(Value::Text(end_word(trial.end.as_ref()).to_owned())),
+        whole(trial.last_epoch().0),
+        trial.best.map(|best| Value::Float(best.value)),
+        trial.best.and_then(|best| whole(best.epoch.0)),
+    ];
+    cells.extend(metrics.iter().map(|name| best.and_then(|result| metric(result, name))));
+    cells.extend(names.iter().map(|name| trial.config.get(*name).cloned()));
+    cells.push(trial.last_state.map(|state| Value::Text(state.to_string())));
+    cells.push(match &trial.end {
+        Some(End::Failed(failure)) => Some(Value::Text(failure.to_string())),
+        _ => None,
+    });
+    cells
+}
+
+/// Every validated epoch, by trial: the metrics of each. What `metrics.csv` holds.
+pub(crate) fn epochs(study: &Study, metrics: &[&str]) -> Sheet {
+    let metrics = with_train_loss(metrics);
+    let mut columns: Vec<String> = ["trial", "epoch"].map(str::to_owned).into();
+    columns.extend(metrics.iter().cloned());
+    let results =
+        study.trials.iter().flat_map(|trial| trial.results.iter().map(move |r| (trial, r)));
+    let row = |(trial, result): (&Trial, &EpochResult)| {
+        let mut cells = vec![whole(trial.id.0), whole(result.epoch.0)];
+        cells.extend(metrics.iter().map(|name| metric(result, name)));
+        cells
+    };
+    Sheet { columns, rows: results.map(row).collect() }
+}
+
+/// Why a study has no best trial, in words.
+pub(crate) fn without_best(study: &Study) -> String {
+    let spec = &study.creation.spec;
+    if study.trials.iter().all(|trial| trial.results.is_empty()) {
+        return "no trial has a result yet".to_owned();
+    }
+    let limits: Vec<String> = spec.limits.iter().map(ToString::to_string).collect();
+    format!("no trial satisfies objective.limits ({})", limits.join(", "))
+}
+
+/// Whether people who look at a study want to see this metric.
+pub(crate) fn is_about(spec: &Spec, metric: &str) -> bool {
+    ["loss", "train_loss"].contains(&metric) || spec.objectives().any(|it| it.metric == metric)
+}
+
+fn with_train_loss(metrics: &[&str]) -> Vec<String> {
+    metrics.iter().chain(&["train_loss"]).map(|name| (*name).to_owned()).collect()
+}
+
+fn metric(result: &EpochResult, name: &str) -> Cell {
+    result.metrics.get(name).copied().map(Value::Float)
+}
+
+fn whole(number: impl TryInto<i64>) -> Cell {
+    number.try_into().ok().map(Value::Int)
+}

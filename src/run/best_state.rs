@@ -1,0 +1,93 @@
+//! The state of the best model: from the store, or, if it is damaged or gone there, trained again
+//! from the journal. Never gives bytes of another digest.
+
+use crate::error::Error;
+use crate::run::open::OpenRun;
+use crate::run::recorded::Recorded;
+use crate::run::verify::Verifier;
+use std::sync::Arc;
+use wallaby_actors::blobs::{BlobError, BlobStore};
+use wallaby_actors::workbench::Workbench;
+use wallaby_core::ids::{Digest, TrialId};
+use wallaby_core::record::Entry;
+use wallaby_core::study::Study;
+use wallaby_core::trial::Best;
+
+/// The state of the best epoch of the best trial; `None` while no epoch is validated. `warn` is
+/// told if it has to be trained again.
+///
+/// # Errors
+/// It is in no store and cannot be trained again, for example for want of data.
+pub(crate) async fn best_state(
+    run: &OpenRun,
+    study: &Study,
+    warn: impl Fn(&str),
+) -> Result<Option<Digest>, Error> {
+    let Some((trial, best)) = study.best() else { return Ok(None) };
+    let lost = match stored(&run.blobs, best)? {
+        Ok(state) => return Ok(Some(state)),
+        Err(lost) => lost,
+    };
+    warn(&format!("{lost}; {trial} is trained again from the journal"));
+    let bench = Arc::new(run.workbench()?);
+    train_again(&bench, run.entries().await?, study, trial, lost).map(Some)
+}
+
+/// As [`best_state`], of a run that is not under way, with the trial's number.
+///
+/// # Errors
+/// Also if no trial has a result.
+pub(crate) fn recorded_best_state(
+    recorded: &Recorded,
+    workbench: &Arc<Workbench>,
+    warn: impl Fn(&str),
+) -> Result<(TrialId, Digest), Error> {
+    let (run, why) = (recorded.title().into(), String::new());
+    let (trial, _) = recorded.study.best().ok_or(Error::NoResult { run, why })?;
+    Ok((trial, recorded_state(recorded, workbench, trial, warn)?))
+}
+
+/// The state of a trial at its best epoch, of a run that is not under way.
+///
+/// # Errors
+/// As [`best_state`]; also if the trial has no result.
+pub(crate) fn recorded_state(
+    recorded: &Recorded,
+    workbench: &Arc<Workbench>,
+    trial: TrialId,
+    warn: impl Fn(&str),
+) -> Result<Digest, Error> {
+    let best = recorded.study.trial(trial).and_then(|trial| trial.best);
+    let none = || Error::NoResult { run: recorded.title().into(), why: format!(" of {trial}") };
+    let lost = match stored(&workbench.blobs, best.ok_or_else(none)?)? {
+        Ok(state) => return Ok(state),
+        Err(lost) => lost,
+    };
+    recorded.bring_data()?;
+    warn(&format!("{lost}; {trial} is trained again from the journal"));
+    train_again(workbench, recorded.entries.clone(), &recorded.study, trial, lost)
+}
+
+/// The state in the store; the inner error says what happened to it.
+fn stored(blobs: &BlobStore, best: Best) -> Result<Result<Digest, BlobError>, Error> {
+    match blobs.copy_to(&best.state, &mut std::io::sink(), blobs.folder()) {
+        Err(lost @ (BlobError::Missing { .. } | BlobError::Damaged { .. })) => Ok(Err(lost)),
+        verified => Ok(Ok(verified.map(|_| best.state)?)),
+    }
+}
+
+/// The state of a trial of `study`, to which `entries` fold, trained and stored again.
+fn train_again(
+    workbench: &Arc<Workbench>,
+    entries: Vec<Entry>,
+    study: &Study,
+    trial: TrialId,
+    lost: BlobError,
+) -> Result<Digest, Error> {
+    let best = study.trial(trial).and_then(|trial| trial.best).expect("what is lost was there");
+    let verifier = Verifier::new(entries, study.clone(), Arc::clone(workbench));
+    match verifier.restore(trial, best.state)? {
+        Ok(()) => Ok(best.state),
+        Err(why) => Err(Error::BestStateLost { trial, lost, why }),
+    }
+}

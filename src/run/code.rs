@@ -1,0 +1,158 @@
+//! A study's code: how it is tied to the study, how it travels, and what it runs with.
+
+mod entry_point;
+pub(crate) mod resources;
+
+pub(crate) use entry_point::missing;
+
+use crate::error::Error;
+use crate::format::text::{bytes_text, listed};
+use crate::run::recorded::Facts;
+use crate::study_file::StudyFile;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::workbench::Source;
+use wallaby_core::ids::Digest;
+use wallaby_core::models::Models;
+use wallaby_core::record::Creation;
+use wallaby_core::space::Domain;
+use wallaby_core::value::Value;
+use wallaby_data::mistake::counted;
+use wallaby_programs::project::Project;
+use wallaby_programs::project::archive::{self, Selection};
+use wallaby_programs::project::sources::Sources;
+use wallaby_programs::{FOLDER, is_inside};
+
+/// Where a run folder keeps copies of the tracked sources.
+pub(crate) const ORIGINALS: &str = "code";
+
+/// The code of a format 2 cluster study, which is part of its first record: texts by path.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "BTreeMap<String, String>")]
+pub(crate) struct InlineCode(BTreeMap<String, String>);
+
+impl TryFrom<BTreeMap<String, String>> for InlineCode {
+    type Error = String;
+
+    fn try_from(files: BTreeMap<String, String>) -> Result<Self, String> {
+        match files.keys().find(|path| !is_inside(path)) {
+            Some(path) => Err(format!("the code {path:?} lies outside of its folder")),
+            None => Ok(Self(files)),
+        }
+    }
+}
+
+impl InlineCode {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn unpack(&self, target: &Path) -> std::io::Result<()> {
+        self.0.iter().try_for_each(|(name, text)| {
+            let path = target.join(name);
+            path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text))
+        })
+    }
+}
+
+/// The project folder; `None` for built-in models.
+pub(crate) fn folder_of(models: &Models) -> Option<&Path> {
+    models.0.first()?.get(FOLDER)?.as_text().map(Path::new)
+}
+
+/// The files that a study's program depends on.
+pub(crate) fn sources_of(file: &StudyFile) -> Sources {
+    let (Some(folder), Some(program)) = (folder_of(&file.models), &file.program) else {
+        return Sources::default();
+    };
+    let searched = file.search.space.domains.values().flat_map(|domain| match domain {
+        Domain::Choice(values) | Domain::Ordered(values) => values.as_slice(),
+        _ => &[],
+    });
+    let fixed =
+        file.models.0.iter().flatten().filter(|(name, _)| *name != FOLDER).map(|(_, value)| value);
+    let texts: Vec<&str> = fixed.chain(searched).filter_map(Value::as_text).collect();
+    Sources::find(folder, &texts, &program.rules)
+}
+
+/// The files in `folder` that are not what a stored study started with.
+pub(crate) fn changed<'a>(stored: &'a Facts, folder: &Path) -> Vec<&'a str> {
+    let inline =
+        stored.code.0.iter().filter(|(name, text)| {
+            fs::read_to_string(folder.join(name)).ok().as_ref() != Some(text)
+        });
+    inline.map(|(name, _)| name.as_str()).chain(stored.sources.changed(folder)).collect()
+}
+
+/// An archive, and lines on what it has and lacks.
+type Packed = (Vec<u8>, Vec<String>);
+
+/// The project's snapshot. `private` never goes along.
+pub(crate) fn pack(file: &StudyFile, private: &[&Path]) -> Result<Option<Packed>, Error> {
+    let (Some(folder), Some(program)) = (folder_of(&file.models), &file.program) else {
+        return Ok(None);
+    };
+    let data = &file.data.spec.source;
+    let elsewhere: Vec<_> =
+        private.iter().map(PathBuf::from).chain([data.folder.join(&data.path)]).collect();
+    let selection = Selection::of(folder, &program.rules, &elsewhere).map_err(Error::Unfit)?;
+    let (files, bytes) =
+        (counted(selection.files.len() as u64, "file", "files"), bytes_text(selection.bytes()));
+    let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, reason) in &selection.skipped {
+        reasons.entry(reason).or_default().push(name);
+    }
+    let sources = sources_of(file);
+    for name in sources.paths().filter(|name| !is_inside(name)) {
+        reasons.entry("used, but outside model.folder").or_default().push(name);
+    }
+    let mut lines =
+        vec![format!("code snapshot: {files}, {bytes}; see code.include and code.exclude")];
+    lines.extend(
+        reasons.iter().map(|(reason, names)| format!("excluded ({reason}): {}", listed(names))),
+    );
+    Ok(Some((selection.pack(folder).map_err(Error::Unfit)?, lines)))
+}
+
+/// Identifies the submitting account on its host. Nodes give its studies one user and one cache.
+pub(crate) fn owner() -> String {
+    let account =
+        (rustix::system::uname().nodename().to_owned(), rustix::process::getuid().as_raw());
+    Digest::of(format!("{account:?}").as_bytes()).to_string()
+}
+
+/// The code that a study's units run. A snapshot is unpacked under `parent`.
+pub(crate) fn project(
+    creation: &Creation,
+    facts: &Facts,
+    blobs: &Arc<BlobStore>,
+    source: &Arc<Source>,
+    parent: PathBuf,
+) -> Option<Project> {
+    let folder = folder_of(&creation.spec.models)?.to_owned();
+    let (blobs, source, inline) = (Arc::clone(blobs), Arc::clone(source), facts.code.clone());
+    Some(match creation.manifest.code.map(|blob| blob.digest) {
+        Some(digest) => Project::packed(
+            parent,
+            Box::new(move |target| {
+                let read = || blobs.get(&digest).map_err(|error| error.to_string());
+                let bytes = read()
+                    .or_else(|error| source(digest).map_err(|_| error).and_then(|()| read()))?;
+                archive::unpack(&bytes, target).map_err(|error| error.to_string())
+            }),
+        ),
+        None if inline.is_empty() => Project::in_place(
+            folder,
+            facts.sources.clone(),
+            blobs.folder().with_file_name(ORIGINALS),
+        ),
+        None => Project::packed(
+            parent,
+            Box::new(move |target| inline.unpack(target).map_err(|it| it.to_string())),
+        ),
+    })
+}

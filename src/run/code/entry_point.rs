@@ -1,0 +1,48 @@
+//! Whether the file and the name that a study starts from exist. Runs nothing.
+
+use std::path::Path;
+use wallaby_core::models::Models;
+use wallaby_core::value::Value;
+use wallaby_programs::FOLDER;
+
+/// What is missing, in words.
+pub(crate) fn missing(models: &Models) -> Option<String> {
+    models.0.iter().find_map(|model| {
+        let text = |name: &str| model.get(name).and_then(Value::as_text);
+        let folder = text(FOLDER)?;
+        let of_python = [("function", "def"), ("class", "class")].into_iter();
+        let found =
+            of_python.filter_map(|(key, word)| missing_in_python(key, word, text(key)?, folder));
+        let commands = ["command", "worker"].into_iter();
+        let scripts = commands.filter_map(|key| missing_script(key, text(key)?, folder));
+        found.chain(scripts).next()
+    })
+}
+
+/// A file, or a name in it.
+fn missing_in_python(key: &str, word: &str, place: &str, folder: &str) -> Option<String> {
+    let Some((file, name)) = place.rsplit_once(':') else {
+        let problem = "expected a file and a name in it, such as \"train.py:Digits\"";
+        return Some(format!("model.{key} = {place:?}: {problem}"));
+    };
+    let path = Path::new(folder).join(file);
+    let Ok(text) = std::fs::read_to_string(&path) else {
+        return Some(format!("model.{key} = {place:?}: {} cannot be read", path.display()));
+    };
+    // It may come from elsewhere, so any mention will do.
+    (!text.contains(name)).then(|| {
+        let path = path.display();
+        format!("model.{key} = {place:?}: {path} has no {name}, expected `{word} {name}` in it")
+    })
+}
+
+/// A script that an interpreter would not find.
+fn missing_script(key: &str, command: &str, folder: &str) -> Option<String> {
+    let mut words = command.split_whitespace();
+    let interpreter = words.next()?.rsplit('/').next()?;
+    let script = words.next().filter(|word| word.ends_with(".py") || word.ends_with(".sh"))?;
+    let is_known = ["python", "sh", "bash"].iter().any(|name| interpreter.starts_with(name));
+    let path = Path::new(folder).join(script);
+    (is_known && !path.exists())
+        .then(|| format!("model.{key} = {command:?}: {} does not exist", path.display()))
+}

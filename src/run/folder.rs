@@ -1,0 +1,375 @@
+//! The folder of a run: what lies where, whose it is, and who may write to it now.
+//!
+//! ```text
+//! runs/digits-1/
+//!   run.json          format, study, fingerprint, whether it has ended
+//!   run.lock          held by the process that runs the study
+//!   study.json        the effective study, in canonical form
+//!   journal.redb      every decision and every result
+//!   journal.tail      the newest records, while the study runs
+//!   blobs/            partitions and checkpoints by digest
+//!   running/          what the trainers run at this moment
+//!   metrics.csv       a line for each validated epoch
+//!   trials.csv        the ranking
+//!   report.html       all of it as a page
+//!   label.json        what people say of it
+//!   best/             model.safetensors, config.json
+//! ```
+
+pub use crate::error::folder::{FORMAT, FolderError};
+pub(crate) use crate::error::folder::{command_on, resume_command};
+
+use crate::system::whole_file::{self, sync_name_of};
+use serde::{Deserialize, Serialize};
+use std::ffi::OsStr;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use wallaby_core::cluster::label::{Label, LabelChange};
+use wallaby_core::ids::Digest;
+
+/// Where runs lie unless it is said otherwise.
+pub(crate) const RUNS: &str = "runs";
+
+/// For how long those who only read a folder may keep others from it.
+const READERS_WAIT: Duration = Duration::from_secs(10);
+
+/// Where a run keeps what the programs of its trials print.
+pub(crate) const LOGS: &str = "logs";
+
+/// The folder of TensorBoard's files in a run folder.
+pub(crate) const TENSORBOARD: &str = "tensorboard";
+
+/// What people say of the run.
+pub(crate) const LABEL: &str = "label.json";
+
+/// The file that the lock is on.
+const LOCK: &str = "run.lock";
+
+/// Whether a file may lie in the folder of a process that died before it had written `run.json`.
+fn is_early(name: &OsStr) -> bool {
+    [LOCK, "study.json", "study.json.new", "run.json.new"].iter().any(|early| name == *early)
+}
+
+/// What `run.json` says.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct About {
+    /// The version of the layout.
+    pub format: u32,
+    /// The version of the program that made the folder.
+    pub wallaby: String,
+    /// The study's name.
+    pub study: String,
+    /// Digest of everything that determines the result: study file and data.
+    pub fingerprint: String,
+    /// Whether the study has ended.
+    pub ended: bool,
+}
+
+/// A run folder; the paths in it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunFolder(PathBuf);
+
+/// The right to write to a run folder, until it is dropped.
+#[derive(Debug)]
+pub struct Lock(#[allow(dead_code, reason = "held, not used")] File);
+
+/// Takes a lock that only readers have, who do not keep it for long; false if somebody has it who does.
+fn wait_for_readers(lock: &File) -> bool {
+    let began = Instant::now();
+    while lock.try_lock_shared().is_ok() && lock.unlock().is_ok() {
+        if lock.try_lock().is_ok() {
+            return true;
+        }
+        if began.elapsed() > READERS_WAIT {
+            break;
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    false
+}
+
+impl RunFolder {
+    /// The folder at `path`, whether or not there is one.
+    pub fn at(path: &Path) -> Self {
+        Self(path.to_owned())
+    }
+
+    /// The folder itself.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// A path in the folder.
+    pub fn join(&self, name: &str) -> PathBuf {
+        self.0.join(name)
+    }
+
+    /// The journal's file.
+    pub fn journal(&self) -> PathBuf {
+        self.join("journal.redb")
+    }
+
+    /// The folder of partitions and checkpoints.
+    pub fn blobs(&self) -> PathBuf {
+        self.join("blobs")
+    }
+
+    /// Reads `run.json`; `None` if the folder does not exist, is empty, or was left by a process
+    /// that died before it had written it.
+    ///
+    /// # Errors
+    /// A newer format, a damaged file, or a folder of something else.
+    pub fn about(&self) -> Result<Option<About>, FolderError> {
+        let path = self.join("run.json");
+        let text = match fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return if self.is_vacant()? { Ok(None) } else { Err(self.occupied()) };
+            }
+            Err(_) if self.0.is_file() => {
+                return Err(FolderError::NotAFolder { path: self.0.clone() });
+            }
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                return Err(FolderError::Damaged { path, why: "it is not UTF-8".to_owned() });
+            }
+            Err(source) => return Err(FolderError::File { path, source }),
+        };
+        let damaged = |why: String| FolderError::Damaged { path: path.clone(), why };
+        let json: serde_json::Value =
+            serde_json::from_str(&text).map_err(|error| damaged(error.to_string()))?;
+        let found = json.get("format").and_then(serde_json::Value::as_u64);
+        let found = found.ok_or_else(|| damaged("it has no format".to_owned()))?;
+        if found > u64::from(FORMAT) {
+            return Err(FolderError::Newer { path: self.0.clone(), found });
+        }
+        let about = serde_json::from_value(json).map_err(|error| damaged(error.to_string()))?;
+        Ok(Some(about))
+    }
+
+    /// As [`RunFolder::about`], for commands that need a run.
+    ///
+    /// # Errors
+    /// Also if there is none.
+    pub fn require(&self) -> Result<About, FolderError> {
+        let none = || FolderError::NotARun { path: self.0.clone() };
+        match self.about() {
+            Ok(about) => about.ok_or_else(none),
+            Err(FolderError::Occupied { .. } | FolderError::NotAFolder { .. }) => Err(none()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether nothing lies here but what a process left that died early: its lock, and files
+    /// that it writes before `run.json`. Without the lock they are somebody else's.
+    fn is_vacant(&self) -> Result<bool, FolderError> {
+        let entries = match fs::read_dir(&self.0) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(true),
+            Err(source) => return Err(FolderError::File { path: self.0.clone(), source }),
+        };
+        let names: Vec<_> = entries.flatten().map(|entry| entry.file_name()).collect();
+        let locked = names.iter().any(|name| name == LOCK);
+        Ok(names.is_empty() || locked && names.iter().all(|name| is_early(name)))
+    }
+
+    fn occupied(&self) -> FolderError {
+        FolderError::Occupied { path: self.0.clone() }
+    }
+
+    /// Creates the folder if need be and takes its lock.
+    ///
+    /// # Errors
+    /// [`FolderError::InUse`] while another process holds it.
+    pub fn lock(&self) -> Result<Lock, FolderError> {
+        self.create().map_err(|source| self.trouble(source))?;
+        let path = self.join(LOCK);
+        let open = File::options().create(true).truncate(false).read(true).write(true).open(&path);
+        let mut file = open.map_err(|source| self.trouble(source))?;
+        match file.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) if wait_for_readers(&file) => {}
+            Err(TryLockError::WouldBlock) => return Err(self.in_use(file)),
+            Err(TryLockError::Error(source)) => {
+                return Err(self.trouble(wallaby_actors::private::cannot_lock(&source, "--run")));
+            }
+        }
+        // The number is for messages only; the lock is what counts.
+        let note = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
+        note.map_err(|source| self.trouble(source))?;
+        Ok(Lock(file))
+    }
+
+    /// The right to read a folder in which this process may not write: as long as it is held, no
+    /// other takes the lock. `None` if there is no lock to see; then nobody has it either.
+    ///
+    /// # Errors
+    /// [`FolderError::InUse`] while another process holds the lock.
+    pub(crate) fn lock_to_read(&self) -> Result<Option<Lock>, FolderError> {
+        let Ok(file) = File::open(self.join(LOCK)) else { return Ok(None) };
+        match file.try_lock_shared() {
+            Ok(()) => Ok(Some(Lock(file))),
+            Err(TryLockError::WouldBlock) => Err(self.in_use(file)),
+            // A file system that knows no locks.
+            Err(TryLockError::Error(_)) => Ok(None),
+        }
+    }
+
+    /// `lock` is held by the process whose number it holds.
+    fn in_use(&self, mut lock: File) -> FolderError {
+        let mut process = String::new();
+        // Without the number the message is poorer, and true.
+        let _ = lock.read_to_string(&mut process);
+        FolderError::InUse { path: self.0.clone(), process: process.trim().to_owned() }
+    }
+
+    /// Creates what is missing of the folder and of those that it is in, so that all of it is
+    /// still there after a loss of power.
+    fn create(&self) -> io::Result<()> {
+        let exists = |path: &Path| path.as_os_str().is_empty() || path.exists();
+        let missing = self.0.ancestors().take_while(|path| !exists(path)).count();
+        fs::create_dir_all(&self.0)?;
+        self.0.ancestors().take(missing).try_for_each(sync_name_of)
+    }
+
+    /// Writes `run.json`.
+    ///
+    /// # Errors
+    /// What the system says.
+    pub fn set_about(&self, about: &About) -> Result<(), FolderError> {
+        let text = serde_json::to_string_pretty(about).expect("texts and numbers are JSON");
+        self.write("run.json", (text + "\n").as_bytes())
+    }
+
+    /// Writes a whole file of the folder: aside, then renamed, so that it is never half there.
+    /// Once this returns, it is there also after a loss of power.
+    ///
+    /// # Errors
+    /// What the system says; nothing is left aside.
+    pub fn write(&self, name: &str, mut bytes: &[u8]) -> Result<(), FolderError> {
+        self.write_from(name, &mut bytes)
+    }
+
+    /// The same for content of any size.
+    pub(crate) fn write_from(
+        &self,
+        name: &str,
+        content: &mut impl std::io::Read,
+    ) -> Result<(), FolderError> {
+        let path = self.join(name);
+        let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
+        let written = folder.and_then(|()| whole_file::write_from(&path, content));
+        written.map_err(|source| FolderError::File { path, source })
+    }
+
+    /// What people say of the run.
+    pub fn label(&self) -> Label {
+        let text = fs::read_to_string(self.join(LABEL)).unwrap_or_default();
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    /// Keeps what somebody says anew of the run; gives back all that is said of it.
+    ///
+    /// # Errors
+    /// What the system says.
+    pub fn change_label(&self, change: LabelChange) -> Result<Label, FolderError> {
+        // Of two people who write at once neither loses anything, where folders can be locked.
+        let folder = fs::File::open(&self.0).map_err(|source| self.trouble(source))?;
+        let _ = folder.lock();
+        let mut label = self.label();
+        label.change(change);
+        let text = serde_json::to_string_pretty(&label).expect("texts are JSON");
+        self.write(LABEL, text.as_bytes())?;
+        Ok(label)
+    }
+
+    fn trouble(&self, source: io::Error) -> FolderError {
+        FolderError::File { path: self.0.clone(), source }
+    }
+
+    /// The runs of a study in a folder of runs, by number: `runs/<study>-<n>`.
+    ///
+    /// # Errors
+    /// If the folder exists and cannot be read.
+    pub fn runs_of(root: &Path, study: &str) -> Result<Vec<(u64, RunFolder)>, FolderError> {
+        let entries = match fs::read_dir(root) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(source) => return Err(FolderError::File { path: root.to_owned(), source }),
+        };
+        let number = |name: &str| number_in(name.strip_prefix(study)?.strip_prefix('-')?);
+        let mut runs: Vec<(u64, RunFolder)> = entries
+            .flatten()
+            .filter_map(|entry| {
+                Some((number(entry.file_name().to_str()?)?, RunFolder(entry.path())))
+            })
+            .collect();
+        runs.sort_by_key(|(number, _)| *number);
+        Ok(runs)
+    }
+
+    /// The folder for run `number` of a study.
+    pub fn numbered(root: &Path, study: &str, number: u64) -> Self {
+        Self(root.join(format!("{study}-{number}")))
+    }
+}
+
+/// A number as [`RunFolder::numbered`] writes it: any other name is not one of ours.
+fn number_in(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|number: &u64| number.to_string() == text)
+}
+
+impl About {
+    /// A run that begins now.
+    pub fn new(study: &str, fingerprint: Digest) -> Self {
+        Self {
+            format: FORMAT,
+            wallaby: env!("CARGO_PKG_VERSION").to_owned(),
+            study: study.to_owned(),
+            fingerprint: fingerprint.to_string(),
+            ended: false,
+        }
+    }
+}
+
+/// How many files lie in a folder and below, and their bytes. What vanishes meanwhile is not
+/// counted, links are not followed.
+pub(crate) fn weigh(path: &Path) -> (u64, u64) {
+    let Ok(about) = std::fs::symlink_metadata(path) else { return (0, 0) };
+    if !about.is_dir() {
+        return (1, about.len());
+    }
+    let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
+    entries.fold((0, 0), |(files, bytes), entry| {
+        let (more_files, more_bytes) = weigh(&entry.path());
+        (files + more_files, bytes + more_bytes)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_numbers_as_they_are_written_are_numbers_of_runs() {
+        assert_eq!(number_in("7"), Some(7));
+        assert_eq!(number_in("18446744073709551615"), Some(u64::MAX));
+        for other in ["", "+1", "-1", "07", " 1", "1 ", "18446744073709551616", "best"] {
+            assert_eq!(number_in(other), None, "{other:?}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_written_leaves_nothing_aside() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = RunFolder::at(&root.path().join("deep/down"));
+        let _lock = folder.lock().unwrap();
+        fs::create_dir(folder.join("trials.csv")).unwrap();
+        let error = folder.write("trials.csv", b"rank").unwrap_err().to_string();
+        assert!(error.contains("trials.csv: "), "{error}");
+        assert!(!folder.join("trials.csv.new").exists());
+        folder.write("best/config.json", b"{}").unwrap();
+        assert_eq!(fs::read(folder.join("best/config.json")).unwrap(), b"{}");
+    }
+}

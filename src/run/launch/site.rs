@@ -1,0 +1,124 @@
+//! What this machine gives a study's units: devices, memory, and a place for users' programs.
+
+use super::{program_of, source_of};
+use crate::error::Error;
+use crate::run::code::{self, resources};
+use crate::run::recorded::Facts;
+use crate::study_file::StudyFile;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::fault::Faults;
+use wallaby_actors::memory::{Memory, granted};
+use wallaby_actors::workbench::{Source, Workbench};
+use wallaby_core::constraint::Constraint;
+use wallaby_core::record::Creation;
+use wallaby_core::spec::Spec;
+use wallaby_programs::Machine;
+use wallaby_train::{Devices, Hosting, Registry};
+
+/// The environment variable that injects faults, for tests of the real program.
+const FAULTS: &str = "WALLABY_FAULTS";
+
+/// See the module. Clones share the resources.
+#[derive(Clone)]
+pub(crate) struct Site {
+    pub(crate) devices: Devices,
+    pub(crate) memory: Arc<Memory>,
+    pub(crate) slots: u32,
+    /// `None` if no programs run here.
+    pub(crate) machine: Option<Arc<Machine>>,
+    /// Where snapshots are unpacked.
+    pub(crate) projects: PathBuf,
+}
+
+impl Site {
+    /// For a study that has this machine to itself.
+    pub(crate) fn local(file: &StudyFile) -> Result<Self, Error> {
+        let (devices, machine) = (Devices::open(file.run.device)?, resources::local_machine(file));
+        let slots = machine.as_ref().and_then(|machine| resources::local_slots(file, machine).ok());
+        let slots = slots.or(file.run.slots).unwrap_or_else(|| devices.slots()).max(1);
+        let memory = Memory::new(file.run.memory.unwrap_or_else(granted), slots);
+        Ok(Self { devices, memory, slots, machine, projects: std::env::temp_dir() })
+    }
+
+    /// Fails if one trial of the study needs more than there is.
+    pub(crate) fn require_resources(&self, file: &StudyFile) -> Result<(), Error> {
+        self.machine.iter().try_for_each(|machine| resources::local_slots(file, machine).map(drop))
+    }
+
+    /// `source` restores a missing blob.
+    pub(crate) fn workbench(
+        &self,
+        creation: &Creation,
+        facts: &Facts,
+        blobs: Arc<BlobStore>,
+        source: Box<Source>,
+        registry: &Registry,
+    ) -> Result<Workbench, Error> {
+        let (spec, source) = (&creation.spec, Arc::<Source>::from(source));
+        for model in &spec.models.0 {
+            registry.of(model).map_err(|error| Error::Usage(error.to_string()))?;
+        }
+        let faults: Faults = match std::env::var(FAULTS) {
+            Ok(text) => text.parse().map_err(|error| Error::Usage(format!("{FAULTS}: {error}")))?,
+            Err(_) => Faults::default(),
+        };
+        let hosting = Hosting {
+            metrics: required_metrics(spec),
+            slots: self.slots,
+            project: code::project(creation, facts, &blobs, &source, self.projects.clone())
+                .map(Arc::new),
+            spec: spec.program.clone(),
+            machine: self.machine.clone(),
+            stall: Some(Duration::from_secs(spec.budget.stall_seconds.into())),
+            scratch: Some(blobs.folder().to_owned()),
+            dataset: facts.dataset(&creation.manifest),
+            epochs: Some(spec.budget.epochs),
+            ..Hosting::default()
+        };
+        Ok(Workbench {
+            families: registry.clone(),
+            problem: facts.problem.clone(),
+            devices: self.devices.clone(),
+            blobs,
+            manifest: creation.manifest.clone(),
+            seed: spec.seed,
+            source: Box::new(move |digest| source(digest)),
+            faults,
+            memory: Arc::clone(&self.memory),
+            hosting,
+        })
+    }
+}
+
+fn required_metrics(spec: &Spec) -> Vec<String> {
+    let mut metrics: Vec<String> = spec.objectives().map(|it| it.metric.clone()).collect();
+    for name in spec.limits.iter().flat_map(Constraint::names) {
+        if !metrics.iter().any(|metric| metric == name) {
+            metrics.push(name.to_owned());
+        }
+    }
+    metrics
+}
+
+/// What the trainers of a study work with on this machine alone.
+pub(crate) fn workbench(
+    creation: &Creation,
+    file: &StudyFile,
+    facts: &Facts,
+    blobs: Arc<BlobStore>,
+    registry: &Registry,
+) -> Result<Workbench, Error> {
+    if let Some(program) = program_of(file, registry)
+        && file.data.spec.source.confined_to.is_some()
+    {
+        // It would have the rights of this process.
+        let why = "a node does not run user code for this; `wallaby fetch` downloads the study";
+        return Err(Error::Unfit(format!("model.{program}: {why}")));
+    }
+    let (site, source) =
+        (Site { memory: Memory::granted(1), ..Site::local(file)? }, source_of(file, &blobs));
+    site.workbench(creation, facts, blobs, source, registry)
+}

@@ -1,0 +1,374 @@
+//! A run folder opened to run its study: the data folder of a cluster of one node, and the study in
+//! it. Which folder that is, whose it is, and what an earlier process left there.
+
+use crate::error::Error;
+use crate::format::text::listed;
+use crate::run::changes::{choices, with_its_budget};
+use crate::run::code;
+use crate::run::folder::{About, FolderError, LOGS, Lock, RunFolder, resume_command};
+use crate::run::launch::{
+    Prepared, Site, THIS_NODE, read_study, restore_data, source_of, understand,
+};
+use crate::run::recorded::{Facts, Recorded, facts, facts_of, migrate, replay, study_file};
+use crate::run::same_study::adopt;
+use crate::run::shards;
+use crate::study_file::{Layout, StudyFile};
+use std::path::Path;
+use std::sync::Arc;
+use wallaby_actors::MakeBench;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::history::entries_of;
+use wallaby_actors::journal::{Journal, Recovery};
+use wallaby_actors::workbench::Workbench;
+use wallaby_core::cluster::StudyId;
+use wallaby_core::ids::Seq;
+use wallaby_core::record::{Creation, Entry};
+use wallaby_core::study::Study;
+use wallaby_train::Registry;
+
+/// The number of the study of a run folder.
+pub(crate) const THE_STUDY: StudyId = StudyId(0);
+
+/// Which run folder a command is to work in.
+pub(crate) fn choose_folder(
+    prepared: &mut Prepared,
+    run: Option<&Path>,
+    runs: &Path,
+    new: bool,
+) -> Result<(RunFolder, Lock), Error> {
+    if !new {
+        recognise(prepared, run, runs)?;
+    }
+    let study = &prepared.creation.spec.name;
+    let fingerprint = prepared.creation.fingerprint.to_string();
+    if let Some(path) = run {
+        let folder = RunFolder::at(path);
+        // Before the lock, whose file is not to lie in a folder that is somebody else's; and once
+        // more, because another process may have made the folder its own in between.
+        require_ours(&folder, &fingerprint, new)?;
+        let lock = folder.lock()?;
+        require_ours(&folder, &fingerprint, new)?;
+        return Ok((folder, lock));
+    }
+    let known = RunFolder::runs_of(runs, study)?;
+    let last = known.last().map_or(0, |(number, _)| *number);
+    let newest = known.last().map(|(_, folder)| folder.clone());
+    for (_, folder) in known.into_iter().rev().filter(|_| !new) {
+        if is_unfinished(&folder, &fingerprint) {
+            let lock = folder.lock()?;
+            if is_unfinished(&folder, &fingerprint) {
+                return Ok((folder, lock));
+            }
+        }
+    }
+    if let Some(run) = newest.filter(|run| !new && waits_for_its_user(run)) {
+        let lock = run.lock()?;
+        let document = &prepared.creation.document;
+        let then = match Recorded::read_locked(run.clone(), &lock) {
+            Ok(Recorded { study, .. }) => with_its_budget(&study, &prepared.file),
+            Err(_) => std::fs::read_to_string(run.join("study.json")).unwrap_or_default(),
+        };
+        let choices = choices(run.path(), &then, document);
+        return Err(FolderError::Changed { choices }.into());
+    }
+    new_folder(runs, study, last)
+}
+
+/// Makes `prepared` the study of a run that it would resume, if the two differ only in defaults or in
+/// a budget that was extended since.
+fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result<(), Error> {
+    let folders = match run {
+        Some(path) => vec![(0, RunFolder::at(path))],
+        None => RunFolder::runs_of(runs, &prepared.creation.spec.name)?,
+    };
+    let fingerprint = prepared.creation.fingerprint.to_string();
+    for (age, (_, folder)) in folders.into_iter().rev().enumerate() {
+        match folder.about() {
+            Ok(Some(about)) if about.ended && run.is_none() => continue,
+            Ok(Some(about)) if about.fingerprint == fingerprint => break,
+            _ => {}
+        }
+        let Ok(Recorded { entries, study, folder, .. }) = Recorded::look(folder) else { continue };
+        if adopt(prepared, &entries, Some(&study)) {
+            break;
+        }
+        if age == 0 && (run.is_some() || waits_for_its_user(&folder)) {
+            refuse_changed_code(prepared, &study, &folder, run.is_some())?;
+            if let Some(what) =
+                shards::differences(&study.creation.manifest, &prepared.creation.manifest)
+            {
+                let (path, other) = (
+                    folder.path().display(),
+                    if run.is_some() { "another `--run`" } else { "`--new`" },
+                );
+                let choices = format!(
+                    "the shards differ from those that {path} started with ({what})\nrestore them to \
+                     resume it; {other} starts a run with these"
+                );
+                return Err(FolderError::Changed { choices }.into());
+            }
+        }
+        if age == 0 && study.began_in_format_1() {
+            let (path, resume) = (folder.path().display(), resume_command(folder.path()));
+            let other = if run.is_some() { "another `--run`" } else { "`--new`" };
+            let choices = format!(
+                "{path} was started in format 1, so its data cannot be compared with this study's\n\
+                 `{resume}` resumes it with its stored data and settings\n{other} starts a new run"
+            );
+            return Err(FolderError::Changed { choices }.into());
+        }
+    }
+    Ok(())
+}
+
+fn refuse_changed_code(
+    prepared: &Prepared,
+    study: &Study,
+    folder: &RunFolder,
+    is_named: bool,
+) -> Result<(), Error> {
+    let (stored, new) = (&study.creation, &prepared.creation);
+    let Some(project) =
+        code::folder_of(&new.spec.models).filter(|_| stored.spec.name == new.spec.name)
+    else {
+        return Ok(());
+    };
+    let (facts, path) = (facts_of(stored)?, folder.path().display());
+    let (changed, resume) = (code::changed(&facts, project), resume_command(folder.path()));
+    let what = match stored.manifest.code {
+        Some(snapshot) if Some(snapshot) != new.manifest.code => {
+            format!("\n`{resume}` resumes it from its snapshot")
+        }
+        _ if changed.is_empty() => return Ok(()),
+        _ => format!(
+            ": {}\nto resume it, restore that from {path}/{}",
+            listed(changed),
+            code::ORIGINALS
+        ),
+    };
+    let other = if is_named { "another `--run`" } else { "`--new`" };
+    let choices = format!(
+        "the code has changed since {path} started{what}\n{other} starts a run with the new code"
+    );
+    Err(FolderError::Changed { choices }.into())
+}
+
+/// Refuses the folder of another study, and any study's if a `new` one is to begin.
+pub(crate) fn require_ours(
+    folder: &RunFolder,
+    fingerprint: &str,
+    new: bool,
+) -> Result<(), FolderError> {
+    let path = || folder.path().to_owned();
+    match folder.about()? {
+        Some(_) if new => Err(FolderError::Taken { path: path() }),
+        Some(about) if about.fingerprint != fingerprint => {
+            Err(FolderError::OtherStudy { path: path(), found: about.study })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether the study can be gone on with here. A folder that cannot be read, or is something else,
+/// is not in the way of a new one.
+fn is_unfinished(folder: &RunFolder, fingerprint: &str) -> bool {
+    matches!(folder.about(), Ok(Some(about)) if about.fingerprint == fingerprint && !about.ended)
+}
+
+/// Whether a run has begun, has not ended, and nobody runs it.
+fn waits_for_its_user(run: &RunFolder) -> bool {
+    let is_open = matches!(run.about(), Ok(Some(about)) if !about.ended);
+    is_open && run.journal().exists() && run.lock().is_ok()
+}
+
+/// The first folder after number `last` that nobody has.
+fn new_folder(runs: &Path, study: &str, last: u64) -> Result<(RunFolder, Lock), Error> {
+    let mut number = last;
+    loop {
+        let used_up = || {
+            let path = RunFolder::numbered(runs, study, number).path().to_owned();
+            FolderError::NoNumber { path }
+        };
+        number = number.checked_add(1).ok_or_else(used_up)?;
+        let folder = RunFolder::numbered(runs, study, number);
+        // Two processes may look at the same moment: the lock tells who was first.
+        match folder.lock() {
+            Ok(lock) if folder.about()?.is_none() => return Ok((folder, lock)),
+            Ok(_) | Err(FolderError::InUse { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// A run folder whose study can go on.
+pub(crate) struct OpenRun {
+    pub(crate) folder: RunFolder,
+    pub(crate) journal: Journal,
+    pub(crate) recovery: Recovery,
+    pub(crate) blobs: Arc<BlobStore>,
+    /// The study as its journal tells it, or as it is about to begin.
+    pub(crate) study: Study,
+    /// How many of its records there are.
+    pub(crate) recorded: usize,
+    pub(crate) facts: Facts,
+    pub(crate) file: StudyFile,
+    pub(crate) site: Site,
+    pub(crate) registry: Registry,
+    /// Whether there are blobs of a journal that is gone: the study starts from its beginning.
+    pub(crate) journal_lost: bool,
+    _lock: Lock,
+}
+
+impl OpenRun {
+    /// Opens a run, or prepares its beginning if its journal is empty: then the data is needed,
+    /// from `prepared` or read again.
+    pub(crate) async fn open(
+        folder: RunFolder,
+        lock: Lock,
+        prepared: Option<Prepared>,
+        slots: Option<u32>,
+        registry: &Registry,
+    ) -> Result<Self, Error> {
+        let begun = folder.about()?;
+        let is_restated = prepared.is_some();
+        migrate(&folder, &lock)?;
+        if let (None, Some(prepared)) = (&begun, &prepared) {
+            folder.write("study.json", prepared.creation.document.as_bytes())?;
+            folder.set_about(&About::new(&prepared.file.name, prepared.creation.fingerprint))?;
+        }
+        let journal_lost = !folder.journal().exists() && has_blobs(&folder);
+        let (journal, recovery) = Journal::open(&folder.journal(), THIS_NODE).await?;
+        let entries = entries_of(THE_STUDY, &journal.read(Seq(0)).await?)?;
+        let blobs = Arc::new(BlobStore::open(&folder.blobs())?);
+        let mut study = if entries.is_empty() {
+            let prepared = match (prepared, begun) {
+                (Some(prepared), _) => prepared,
+                (None, about) => prepare_again(&folder, about, registry)?,
+            };
+            begin(prepared, &blobs)?
+        } else {
+            // The shards may have moved.
+            prepared
+                .iter()
+                .filter(|it| it.file.data.layout == Layout::Files)
+                .try_for_each(|it| it.store(&blobs))?;
+            replay(&folder, &entries)?
+        };
+        remove_leftovers(&study, &blobs)?;
+        let (mut file, facts) = (study_file(&study, registry)?, facts(&folder, &study)?);
+        file.run.slots = slots.or(file.run.slots.filter(|_| !is_restated));
+        if let Some(project) = code::folder_of(&file.models).filter(|_| entries.is_empty()) {
+            let originals = folder.join(code::ORIGINALS);
+            facts
+                .sources
+                .save(project, &originals)
+                .map_err(|source| Error::file(&originals, source))?;
+        }
+        if !entries.is_empty() {
+            restore_data(&file, &study.creation.manifest, &blobs)?;
+        }
+        let site = Site::local(&file)?;
+        if entries.is_empty() {
+            study.creation.spec.search.fit_lag(site.slots);
+        }
+        let run = Self {
+            site,
+            recorded: entries.len(),
+            registry: registry.clone(),
+            folder,
+            journal,
+            recovery,
+            blobs,
+            study,
+            facts,
+            file,
+            journal_lost,
+            _lock: lock,
+        };
+        // What keeps every unit from running is told at once.
+        run.workbench()?;
+        Ok(run)
+    }
+
+    /// The records of the study as they are now.
+    pub(crate) async fn entries(&self) -> Result<Vec<Entry>, Error> {
+        Ok(entries_of(THE_STUDY, &self.journal.read(Seq(0)).await?)?)
+    }
+
+    /// What the units of the study work with here.
+    pub(crate) fn workbench(&self) -> Result<Workbench, Error> {
+        bench(
+            &self.site,
+            &self.folder,
+            &self.file,
+            &self.registry,
+            &self.study.creation,
+            &self.blobs,
+        )
+    }
+
+    /// Makes the same for the node.
+    pub(crate) fn make_bench(&self) -> Arc<MakeBench> {
+        let site = self.site.clone();
+        let (folder, file, registry) =
+            (self.folder.clone(), self.file.clone(), self.registry.clone());
+        Arc::new(move |creation, blobs, _| {
+            let bench = bench(&site, &folder, &file, &registry, creation, &blobs);
+            bench.map_err(|error| error.to_string())
+        })
+    }
+}
+
+fn bench(
+    site: &Site,
+    folder: &RunFolder,
+    file: &StudyFile,
+    registry: &Registry,
+    creation: &Creation,
+    blobs: &Arc<BlobStore>,
+) -> Result<Workbench, Error> {
+    let facts = facts_of(creation)?;
+    let mut bench =
+        site.workbench(creation, &facts, Arc::clone(blobs), source_of(file, blobs), registry)?;
+    bench.hosting.log = Some(folder.join(LOGS));
+    Ok(bench)
+}
+
+/// Whether there is anything in the folder of blobs, which a journal is opened before.
+fn has_blobs(folder: &RunFolder) -> bool {
+    std::fs::read_dir(folder.blobs()).is_ok_and(|mut entries| entries.next().is_some())
+}
+
+/// Reads and cuts the data of a run that has begun, but has not recorded that yet: it must be the
+/// data that it began with.
+fn prepare_again(
+    folder: &RunFolder,
+    about: Option<About>,
+    registry: &Registry,
+) -> Result<Prepared, Error> {
+    let study = folder.join("study.json");
+    let understood = understand(read_study(&study, &[], registry)?, Arc::new(|_| ()))?;
+    let prepared = understood.with_known()?.for_local_run()?.prepare(&std::env::temp_dir())?;
+    match about {
+        Some(about) if about.fingerprint != prepared.creation.fingerprint.to_string() => {
+            let data = prepared.file.data.spec.source.path.clone().into();
+            Err(Error::DataChanged { data, study })
+        }
+        _ => Ok(prepared),
+    }
+}
+
+/// Stores the data of a study that is about to begin.
+fn begin(prepared: Prepared, blobs: &Arc<BlobStore>) -> Result<Study, Error> {
+    prepared.store(blobs)?;
+    Ok(Study::new(prepared.creation))
+}
+
+/// Removes what an earlier process left behind that nobody needs.
+fn remove_leftovers(study: &Study, blobs: &BlobStore) -> Result<(), Error> {
+    let needed = study.blobs();
+    for digest in blobs.list()?.iter().filter(|digest| !needed.contains(digest)) {
+        blobs.remove(digest)?;
+    }
+    Ok(())
+}

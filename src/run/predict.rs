@@ -1,0 +1,240 @@
+//! Answers of the best model of a run for rows of a file. Scales as in training; trains nothing,
+//! except that a best model that was lost is made again from the journal.
+
+use crate::error::Error;
+use crate::format::sheet::{CsvWriter, Formulas};
+use crate::run::best_model::BestModel;
+use crate::run::best_state::recorded_best_state;
+use crate::run::launch::workbench;
+use crate::run::recorded::{Facts, Recorded};
+use crate::study_file::Layout;
+use crate::system::scratch::Scratch;
+use std::path::Path;
+use std::sync::Arc;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_data::raw::{RawRows, Schema};
+use wallaby_data::{
+    ColumnRef, DataError, DataSpec, Partition, Problem, Source, Stated, Target, Task, Unlabelled,
+};
+use wallaby_train::Registry;
+
+/// Rows to predict, with what was stated about their file.
+pub(crate) struct Input {
+    pub(crate) source: Source,
+    pub(crate) stated: Stated,
+}
+
+const NO_TARGET: &str = "predictions need a table with one target of classes or numbers; for this \
+     study, call the model from Python: wallaby.Study(RUN).best.model()";
+
+impl Input {
+    fn read_raw(
+        &self,
+        study: &DataSpec,
+        schema: &Schema,
+        keep: &[ColumnRef],
+    ) -> Result<RawRows, DataError> {
+        let (own, trained) = (&self.source, &study.source);
+        let encoding = own.encoding.clone().or(trained.encoding.clone());
+        let _input = own.retain_input()?;
+        schema.read(
+            &Source { encoding, quoting: own.quoting.or(trained.quoting), ..own.clone() },
+            keep,
+        )
+    }
+
+    /// The study's settings fill in what was not stated. Its delimiter and sheet describe the
+    /// training file, so a file that they do not fit is read without them.
+    fn read(
+        &self,
+        study: &DataSpec,
+        facts: &Facts,
+        keep: &[ColumnRef],
+        warn: impl Fn(&str),
+    ) -> Result<Unlabelled, DataError> {
+        let (own, trained) = (&self.source, &study.source);
+        let inferred = Source {
+            encoding: own.encoding.clone().or(trained.encoding.clone()),
+            quoting: own.quoting.or(trained.quoting),
+            ..own.clone()
+        };
+        let inherited = Source {
+            delimiter: own.delimiter.or(trained.delimiter),
+            sheet: own.sheet.clone().or(trained.sheet.clone()),
+            ..inferred.clone()
+        };
+        let stated = Stated { trained_decimal: study.decimal, ..self.stated.clone() };
+        let _input = own.retain_input()?;
+        let read = |source: &Source| {
+            source.read_unlabelled_with(&stated, &facts.transform, &facts.problem, keep)
+        };
+        let rows = match read(&inherited) {
+            Err(first) if inherited != inferred => read(&inferred).map_err(|second| match first {
+                DataError::Mistakes(_) => first,
+                _ => second,
+            }),
+            result => result,
+        }?;
+        rows.warnings.iter().for_each(|warning| warn(warning));
+        Ok(rows)
+    }
+}
+
+/// Answers, row after row.
+pub(crate) struct Answers {
+    facts: Facts,
+    /// Probabilities of all classes, or one value, for each row.
+    numbers: Vec<f32>,
+    /// Columns of the file that stand beside the answers.
+    kept: Vec<(String, Vec<String>)>,
+}
+
+/// The answers of the best model for the rows of `data`, with or without the target, beside the
+/// columns of `keep`. `warn` is told if the model has to be made again.
+///
+/// # Errors
+/// No result yet, wrong rows, a family that cannot predict, a model that is lost.
+pub(crate) fn predict(
+    recorded: &Recorded,
+    registry: &Registry,
+    data: &Input,
+    keep: &[ColumnRef],
+    warn: impl Fn(&str),
+) -> Result<Answers, Error> {
+    let (mut file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
+    file.data.confine(data.source.confined_to.clone());
+    if facts.problem.task == Task::Own {
+        return Err(Error::Usage(match file.data.is_absent() {
+            true => "a program cannot predict rows, expected a study with [data]".to_owned(),
+            false => NO_TARGET.to_owned(),
+        }));
+    }
+    let ask = |rows: &Partition, table: Option<&Path>| {
+        recorded.bring_best()?;
+        let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
+        let bench = Arc::new(workbench(&recorded.study.creation, &file, &facts, blobs, registry)?);
+        let (trial, state) = recorded_best_state(recorded, &bench, &warn)?;
+        BestModel { study: &recorded.study, bench: &bench, trial, state }.predict(rows, table)
+    };
+    if let Some(schema) = &facts.table {
+        let RawRows { partition, rows, kept } = data.read_raw(&file.data.spec, schema, keep)?;
+        let scratch = Scratch::new(&std::env::temp_dir())?;
+        let path = scratch.join("rows.jsonl");
+        std::fs::write(&path, partition).map_err(|source| Error::file(&path, source))?;
+        let numbers = ask(
+            &Partition::of_numbers(0, Vec::new(), Target::Values(vec![0.0; rows])),
+            Some(&path),
+        )?;
+        let answers = Answers { facts, numbers, kept };
+        return match answers.unanswered() {
+            None => Ok(answers),
+            Some(row) => {
+                Err(Error::Usage(format!("the model has no finite prediction for row {}", row + 1)))
+            }
+        };
+    }
+    let rows = data.read(&file.data.spec, &facts, keep, &warn)?;
+    match facts.transform.horizon {
+        0 => {}
+        1 => warn("each prediction is for the step after its row"),
+        steps => warn(&format!("each prediction is for {steps} steps after its row")),
+    }
+    let numbers = ask(&rows.rows, None)?;
+    let answers = Answers { facts, numbers, kept: rows.kept.clone() };
+    match answers.unanswered() {
+        None => Ok(answers),
+        Some(row) => {
+            let column = furthest(&rows.rows, &answers.facts.problem, row);
+            Err(DataError::NoAnswer { place: rows.place(row), column }.into())
+        }
+    }
+}
+
+/// The rows of `data` as the best model sees them, as a file of a partition.
+///
+/// # Errors
+/// Wrong rows.
+pub(crate) fn rows_for(
+    recorded: &Recorded,
+    registry: &Registry,
+    data: &Input,
+    warn: impl Fn(&str),
+) -> Result<Vec<u8>, Error> {
+    let (file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
+    if let Some(schema) = &facts.table {
+        return Ok(data.read_raw(&file.data.spec, schema, &[])?.partition);
+    }
+    if file.data.layout == Layout::Files {
+        return Err(Error::Usage(NO_TARGET.to_owned()));
+    }
+    let rows = data.read(&file.data.spec, &facts, &[], warn)?;
+    Ok(rows.rows.to_bytes(facts.problem.inputs.image.map(|image| image.size)))
+}
+
+impl Answers {
+    /// As CSV with a header: the columns that were kept, then `class` and `probability_LABEL` for
+    /// each label, or `value`.
+    pub(crate) fn to_csv(&self, formulas: Formulas) -> Vec<u8> {
+        let mut writer = CsvWriter::new(formulas);
+        let mut write = |row: usize, cells: Vec<String>| {
+            let kept = self.kept.iter().map(|(name, cells)| match row.checked_sub(1) {
+                None => name,
+                Some(row) => &cells[row],
+            });
+            writer.row(kept.chain(&cells));
+        };
+        match &self.facts.problem.task {
+            Task::Regression | Task::Own => {
+                write(0, vec!["value".to_owned()]);
+                for (row, value) in (1..).zip(&self.numbers) {
+                    write(row, vec![format!("{:?}", self.facts.problem.restore(*value))]);
+                }
+            }
+            Task::Classification { labels } => {
+                let probabilities = labels.iter().map(|label| format!("probability_{label}"));
+                write(0, std::iter::once("class".to_owned()).chain(probabilities).collect());
+                for (row, numbers) in (1..).zip(self.numbers.chunks_exact(labels.len().max(1))) {
+                    let label = labels[likeliest(numbers)].clone();
+                    let numbers = numbers.iter().map(|number| format!("{number:?}"));
+                    write(row, std::iter::once(label).chain(numbers).collect());
+                }
+            }
+        }
+        writer.finish()
+    }
+
+    /// The first row, from 0, to which the model says something that is no finite number.
+    fn unanswered(&self) -> Option<usize> {
+        let problem = &self.facts.problem;
+        let said = |number: &f32| match problem.task {
+            Task::Regression | Task::Own => problem.restore(*number).is_finite(),
+            Task::Classification { .. } => number.is_finite(),
+        };
+        let at = self.numbers.iter().position(|number| !said(number))?;
+        Some(at / problem.outputs().max(1))
+    }
+
+    /// How many rows were answered.
+    pub(crate) fn rows(&self) -> usize {
+        self.numbers.len() / self.facts.problem.outputs().max(1)
+    }
+}
+
+/// The name of the largest number of a row.
+fn furthest(rows: &Partition, problem: &Problem, row: usize) -> String {
+    let names = &problem.inputs.numbers;
+    let numbers = &rows.numbers[rows.start(row) * names.len()..][..rows.steps * names.len()];
+    let largest = (0..numbers.len()).max_by(|a, b| numbers[*a].abs().total_cmp(&numbers[*b].abs()));
+    largest.map_or_else(|| "content".to_owned(), |at| names[at % names.len()].clone())
+}
+
+/// The class of the highest probability, the first of equals, as validation counts it.
+fn likeliest(row: &[f32]) -> usize {
+    let mut best = 0;
+    for (class, probability) in row.iter().enumerate() {
+        if *probability > row[best] {
+            best = class;
+        }
+    }
+    best
+}

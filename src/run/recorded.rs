@@ -1,0 +1,406 @@
+//! A run as its journal tells it, for commands that only read.
+
+use crate::api::responses::BestTrial;
+use crate::cluster::{Distant, RemoteStudy};
+use crate::error::Error;
+use crate::run::code::InlineCode;
+use crate::run::folder::{FolderError, Lock, RunFolder};
+use crate::run::open::THE_STUDY;
+use crate::run::results::best_trial;
+use crate::study_file::StudyFile;
+use crate::system::scratch::Scratch;
+use crate::system::stderr::report;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use wallaby_actors::history::entries_of;
+use wallaby_actors::journal::{JournalError, Recovery, format1, read_journal};
+use wallaby_actors::private;
+use wallaby_core::cluster::label::Label;
+use wallaby_core::ids::Digest;
+use wallaby_core::record::{Creation, Entry, Manifest};
+use wallaby_core::study::{Contradiction, Study};
+use wallaby_data::raw::Schema;
+use wallaby_data::{Problem, Task, Transform};
+use wallaby_programs::project::sources::Sources;
+use wallaby_train::Registry;
+use wallaby_train::program::FOLDER;
+
+/// What the manifest keeps about the data, opaque to core.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Facts {
+    /// What the data asks of a model.
+    pub(crate) problem: Problem,
+    /// What becomes of a row of a file on its way to a model.
+    pub(crate) transform: Transform,
+    /// Written only by format 2.
+    #[serde(default, skip_serializing_if = "InlineCode::is_empty")]
+    pub(crate) code: InlineCode,
+    /// The files that a program which runs in place depends on.
+    #[serde(default, skip_serializing_if = "Sources::is_empty")]
+    pub(crate) sources: Sources,
+    /// See [`crate::run::code::owner`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<String>,
+    /// The columns of a raw table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) table: Option<Schema>,
+    /// The budget that a class or worker started with. Older studies lack it, and their code is told
+    /// only what it was told then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) epochs: Option<u32>,
+}
+
+impl Facts {
+    /// Without code.
+    pub(crate) fn new(problem: Problem, transform: Transform) -> Self {
+        Self {
+            problem,
+            transform,
+            code: InlineCode::default(),
+            sources: Sources::default(),
+            owner: None,
+            table: None,
+            epochs: None,
+        }
+    }
+
+    /// The number of a model's inputs.
+    pub(crate) fn features(&self) -> usize {
+        let columns = |table: &Schema| table.columns.iter().filter(|it| it.is_input).count();
+        self.table.as_ref().map_or(self.transform.inputs_len(), columns)
+    }
+
+    /// What a class or worker is told about the data, besides or instead of what `problem` says.
+    pub(crate) fn dataset(&self, manifest: &Manifest) -> Option<Json> {
+        let rows: u64 = manifest.partitions.iter().map(|blob| blob.rows).sum();
+        let mut all = json!({
+            "format": "preprocessed",
+            "rows": Some(rows).filter(|rows| *rows > 0),
+            "partitions": manifest.partitions.len(),
+            "epochs": self.epochs?,
+        });
+        if self.problem.task == Task::Own {
+            (all["format"], all["task"]) = (json!("files"), Json::Null);
+        }
+        if let Some(table) = &self.table {
+            let inputs = table.columns.iter().filter(|it| it.is_input).map(|it| &it.name);
+            let inputs: Vec<&String> = inputs.collect();
+            (all["format"], all["inputs"]) = (json!("raw"), json!(inputs.len()));
+            (all["columns"], all["targets"]) = (json!(inputs), json!(table.targets));
+            if table.targets.len() > 1 {
+                all["outputs"] = json!(table.targets.len());
+            }
+        }
+        Some(all)
+    }
+
+    /// The names of the metrics that its models are validated by; those of a program are the ones that the
+    /// study asks for, and what else it has reported.
+    pub(crate) fn metrics<'a>(&self, study: &'a Study) -> Vec<&'a str> {
+        let models = &study.creation.spec.models.0;
+        if !models.iter().any(|model| model.contains_key(FOLDER)) {
+            return self.problem.metrics();
+        }
+        let asked = study.creation.spec.objectives().map(|objective| &objective.metric);
+        let results = study.trials.iter().flat_map(|trial| &trial.results);
+        let names = asked.chain(results.flat_map(|result| result.metrics.keys()));
+        let names = names.map(String::as_str);
+        names.filter(|name| *name != "train_loss").collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// As the manifest keeps them.
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("texts and finite numbers are JSON")
+    }
+}
+
+/// A run that was read.
+pub(crate) struct Recorded {
+    pub(crate) folder: RunFolder,
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) study: Study,
+    pub(crate) recovery: Recovery,
+    /// The number of the process that runs it, if one does.
+    pub(crate) in_use: Option<String>,
+    /// The right to the folder: nobody else uses it as long as this is used. `None` for
+    /// a copy, and where the caller holds it.
+    pub(crate) lock: Option<Lock>,
+    /// Where the rest is, if this is a study of a cluster; `folder` then is one for the moment.
+    pub(crate) distant: Option<Distant>,
+}
+
+/// How often a journal that is being written is copied before it is left alone: a copy that a
+/// commit overtook is found damaged, and the next one is most likely whole.
+const COPIES_MAX: usize = 5;
+
+/// A process that starts a run holds its lock before the journal is readable.
+const START_WAIT: Duration = Duration::from_secs(5);
+const START_POLL: Duration = Duration::from_millis(50);
+
+impl Recorded {
+    /// Reads a run. The folder must not be in use. Where this process may not write, it reads
+    /// a copy of the journal, because opening a journal writes to it.
+    ///
+    /// # Errors
+    /// No run, a run in use, a damaged or newer journal.
+    pub(crate) fn read(folder: RunFolder) -> Result<Self, Error> {
+        folder.require()?;
+        let lock = match folder.lock() {
+            Err(error) if error.is_denied() => {
+                let _lock = folder.lock_to_read()?;
+                return Self::from_copy(&folder);
+            }
+            lock => lock?,
+        };
+        let recorded = Self::read_locked(folder, &lock)?;
+        Ok(Self { lock: Some(lock), ..recorded })
+    }
+
+    /// As [`Recorded::read`], for those who go on holding the lock.
+    ///
+    /// # Errors
+    /// A damaged or newer journal.
+    pub(crate) fn read_locked(folder: RunFolder, lock: &Lock) -> Result<Self, Error> {
+        let journal = folder.journal();
+        let read =
+            migrate(&folder, lock).and_then(|()| Self::from_journal(folder.clone(), &journal));
+        match read {
+            // The lock file may be writable although the journal is not.
+            Err(
+                error @ Error::Journal(JournalError::Storage { .. } | JournalError::Full { .. }),
+            ) => Self::from_copy(&folder).map_err(|_| error),
+            read => read,
+        }
+    }
+
+    /// As [`Recorded::read`], but reads a copy of the journal, also while the run is in use: the run as it
+    /// was a moment ago. Leaves no trace, and keeps nobody from the run for longer than the copy takes.
+    ///
+    /// # Errors
+    /// As [`Recorded::read`]; a run in use only if there is no reading it.
+    pub(crate) fn look(folder: RunFolder) -> Result<Self, Error> {
+        let deadline = Instant::now() + START_WAIT;
+        loop {
+            match Self::look_once(folder.clone()) {
+                Err(Error::Folder(FolderError::InUse { .. })) if Instant::now() < deadline => {
+                    std::thread::sleep(START_POLL);
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    fn look_once(folder: RunFolder) -> Result<Self, Error> {
+        folder.require()?;
+        let mut recorded = match folder.lock_to_read() {
+            Ok(lock) => match Self::from_copy(&folder) {
+                Ok(recorded) => recorded,
+                // What is wrong with the journal itself, and not with its copy.
+                Err(_) => {
+                    drop(lock);
+                    return Self::read(folder);
+                }
+            },
+            Err(FolderError::InUse { path, process }) => {
+                let looked = (0..COPIES_MAX).find_map(|_| Self::from_copy(&folder).ok());
+                let mut recorded =
+                    looked.ok_or(FolderError::InUse { path, process: process.clone() })?;
+                recorded.in_use = Some(process);
+                recorded
+            }
+            Err(error) => return Err(error.into()),
+        };
+        // That a copy was not closed in order is no news.
+        recorded.recovery.torn = None;
+        Ok(recorded)
+    }
+
+    fn from_copy(folder: &RunFolder) -> Result<Self, Error> {
+        let scratch = Scratch::new(&std::env::temp_dir())?;
+        let (journal, copy) = (folder.journal(), scratch.join("journal.redb"));
+        // Not `fs::copy`, which would make the copy of a read-only journal read-only.
+        std::fs::File::open(&journal)
+            .and_then(|mut source| std::io::copy(&mut source, &mut private::create(&copy)?))
+            .map_err(|source| Error::file(&journal, source))?;
+        match Self::from_journal(folder.clone(), &copy) {
+            Err(Error::Journal(JournalError::Format1 { .. })) => {
+                format1::convert_copy(&copy)?;
+                Self::from_journal(folder.clone(), &copy)
+            }
+            Err(Error::Journal(JournalError::Newer { found, known, .. })) => {
+                Err(JournalError::Newer { path: journal, found, known }.into())
+            }
+            read => read,
+        }
+    }
+
+    fn from_journal(folder: RunFolder, journal: &Path) -> Result<Self, Error> {
+        let (records, recovery) = read_journal(journal)?;
+        let entries = entries_of(THE_STUDY, &records)?;
+        let study = replay(&folder, &entries)?;
+        Ok(Self { folder, entries, study, recovery, in_use: None, lock: None, distant: None })
+    }
+
+    /// A study of a cluster, as if its run folder lay here.
+    ///
+    /// # Errors
+    /// No answer, no such study, no room for what is needed for a moment.
+    pub(crate) fn of_cluster(remote: RemoteStudy) -> Result<Self, Error> {
+        let (entries, study, distant) = Distant::new(remote)?;
+        let folder = RunFolder::at(&distant.folder());
+        let recovery = Recovery { entries: entries.len() as u64, torn: None };
+        let distant = Some(distant);
+        Ok(Self { folder, entries, study, recovery, in_use: None, lock: None, distant })
+    }
+
+    /// Takes in what has happened since. Of the entries only the first and the last one are kept.
+    ///
+    /// # Errors
+    /// An entry that cannot follow those before it.
+    pub(crate) fn apply(&mut self, entry: Entry) -> Result<(), Error> {
+        let contradiction = |why: Contradiction| Error::Contradiction {
+            path: self.folder.journal(),
+            at: self.recovery.entries as usize,
+            why: why.to_string(),
+        };
+        self.study.apply(&entry).map_err(contradiction)?;
+        self.recovery.entries += 1;
+        self.entries.push(entry);
+        self.forget_entries();
+        Ok(())
+    }
+
+    /// Lets go of all entries but the first and the last one.
+    pub(crate) fn forget_entries(&mut self) {
+        let last = self.entries.len().saturating_sub(1);
+        self.entries.drain(1.min(last)..last);
+        self.entries.shrink_to(2);
+    }
+
+    /// What the user calls it: the run folder, or the name of a study of a cluster.
+    pub(crate) fn title(&self) -> String {
+        match &self.distant {
+            Some(distant) => distant.info.name.clone(),
+            None => self.folder.path().display().to_string(),
+        }
+    }
+
+    /// What people say of it.
+    pub(crate) fn label(&self) -> Label {
+        match &self.distant {
+            Some(distant) => distant.info.label.clone(),
+            None => self.folder.label(),
+        }
+    }
+
+    /// The best trial for scripts; a study of a cluster has its weights nowhere yet.
+    pub(crate) fn best_trial(&self, weights: Option<Digest>) -> Option<BestTrial> {
+        let best = best_trial(&self.folder, &self.study, weights)?;
+        Some(BestTrial { weights: best.weights.filter(|_| self.distant.is_none()), ..best })
+    }
+
+    /// Brings the state of the best trial here, if it is elsewhere.
+    ///
+    /// # Errors
+    /// No answer. That it is on no node is none: it can be made again.
+    pub(crate) fn bring_best(&self) -> Result<(), Error> {
+        let best = self.study.best().map(|(_, best)| best.state);
+        self.bring(best.into_iter().chain(self.study.creation.manifest.code.map(|it| it.digest)))
+    }
+
+    /// Brings the data here, if it is elsewhere.
+    ///
+    /// # Errors
+    /// No answer. That it is on no node is none: it can be read from its source.
+    pub(crate) fn bring_data(&self) -> Result<(), Error> {
+        self.bring(self.study.creation.manifest.blobs().map(|blob| blob.digest))
+    }
+
+    /// Brings blobs here, if they are elsewhere.
+    ///
+    /// # Errors
+    /// No answer. That they are on no node is none.
+    pub(crate) fn bring(&self, digests: impl Iterator<Item = Digest>) -> Result<(), Error> {
+        match &self.distant {
+            Some(distant) => distant.bring(digests, &self.folder.blobs()),
+            None => Ok(()),
+        }
+    }
+
+    /// The study file that the run was started from.
+    pub(crate) fn study_file(&self, registry: &Registry) -> Result<StudyFile, Error> {
+        study_file(&self.study, registry)
+    }
+
+    /// What is known of the data.
+    pub(crate) fn facts(&self) -> Result<Facts, Error> {
+        facts(&self.folder, &self.study)
+    }
+}
+
+/// Migrates a run folder of format 1; does nothing to others.
+pub(crate) fn migrate(folder: &RunFolder, _lock: &Lock) -> Result<(), Error> {
+    if let Some(original) = format1::migrate_run(folder.path())? {
+        let (run, original) = (folder.path().display(), original.display());
+        report(&format!("migrated {run} from format 1; the original is kept in {original}"));
+    }
+    Ok(())
+}
+
+/// Folds a journal.
+pub(crate) fn replay(folder: &RunFolder, entries: &[Entry]) -> Result<Study, Error> {
+    if entries.is_empty() {
+        let why = " yet: nothing is recorded, the same run or resume continues it".to_owned();
+        return Err(Error::NoResult { run: folder.path().to_owned(), why });
+    }
+    let study = Study::replay(entries).map_err(|(at, why)| Error::Contradiction {
+        path: folder.journal(),
+        at,
+        why: why.to_string(),
+    })?;
+    if folder.require()?.fingerprint != study.creation.fingerprint.to_string() {
+        let why = "it names another study than the journal beside it".to_owned();
+        return Err(FolderError::Damaged { path: folder.join("run.json"), why }.into());
+    }
+    Ok(study)
+}
+
+/// The study file in a journal.
+pub(crate) fn study_file(study: &Study, registry: &Registry) -> Result<StudyFile, Error> {
+    let families = registry.declared();
+    let file = StudyFile::parse(&study.creation.document, "study.json", &[], &families);
+    let mut file = file.map_err(Error::Mistakes)?;
+    file.data.pin_defaults(study.partitions());
+    if let Ok(Facts { problem, transform, .. }) = facts_of(&study.creation) {
+        file.data.pin_transform(problem, transform);
+    }
+    Ok(file)
+}
+
+/// The facts in a manifest.
+pub(crate) fn facts(folder: &RunFolder, study: &Study) -> Result<Facts, Error> {
+    serde_json::from_str(&study.creation.manifest.problem).map_err(|error| Error::Contradiction {
+        path: folder.journal(),
+        at: 0,
+        why: error.to_string(),
+    })
+}
+
+/// The facts in the manifest of a study that was checked, or comes from elsewhere.
+pub(crate) fn facts_of(creation: &Creation) -> Result<Facts, Error> {
+    serde_json::from_str(&creation.manifest.problem)
+        .map_err(|error| Error::Unexpected(format!("the description of the data: {error}")))
+}
+
+/// A journal that was not closed in order is no error, and no secret.
+pub(crate) fn report_recovery(recovery: &Recovery) {
+    if let Some(torn) = &recovery.torn {
+        report(&format!(
+            "the journal was repaired: {torn}; {} records are intact",
+            recovery.entries
+        ));
+    }
+}

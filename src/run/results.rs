@@ -1,0 +1,169 @@
+//! What a run leaves in its folder: the best model, and its description.
+
+use crate::api::responses::BestTrial;
+use crate::error::Error;
+use crate::format::json;
+use crate::run::best_model::kept_test;
+use crate::run::folder::RunFolder;
+use crate::run::recorded::Facts;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_core::ids::Digest;
+use wallaby_core::models::family_of;
+use wallaby_core::study::Study;
+use wallaby_core::trial::{EpochResult, Trial};
+use wallaby_programs::checkpoint::Checkpoint;
+use wallaby_programs::project::archive;
+use wallaby_train::program::{FOLDER, is_about_program};
+use wallaby_train::{described_with, exported, kept_files};
+
+/// What the best model's file may be called: its end tells the form.
+pub(crate) const MODELS: [&str; 3] =
+    ["best/model.safetensors", "best/model.json", "best/model.state"];
+const CONFIG: &str = "best/config.json";
+/// The folder of the best model.
+pub(crate) const BEST: &str = "best";
+/// What the program of the best trial has kept.
+pub(crate) const FILES: &str = "best/files";
+/// The files that it ended with.
+pub(crate) const FINAL: &str = "best/final";
+
+/// The code that a study of a cluster has brought along.
+pub(crate) const CODE: &str = "best/code";
+
+/// Whether a study's checkpoints are files of a class or worker, which are exported as they are.
+pub(crate) fn is_opaque(study: &Study) -> bool {
+    study.creation.spec.program.is_some() && !study.creation.spec.keeps_slots()
+}
+
+/// Writes `best/` from the state of the best epoch, which was verified.
+pub(crate) fn write_best(
+    folder: &RunFolder,
+    study: &Study,
+    facts: &Facts,
+    state: Digest,
+    blobs: &BlobStore,
+) -> Result<(), Error> {
+    let (name, weights, files) = if is_opaque(study) {
+        let (name, (mut content, _)) = ("best/model.state".to_owned(), blobs.reader(&state, 0)?);
+        folder.write_from(&name, &mut content)?;
+        (name, state, Default::default())
+    } else {
+        let state = blobs.get(&state)?;
+        let model = exported(&state)
+            .map_err(|error| Error::Unexpected(format!("the state of the best model: {error}")))?;
+        let name = format!("best/model.{}", model.ending);
+        folder.write(&name, &model.bytes)?;
+        (name, Digest::of(&model.bytes), kept_files(&state))
+    };
+    for other in MODELS.iter().filter(|other| **other != name) {
+        // The best model was of another family before.
+        let _ = std::fs::remove_file(folder.join(other));
+    }
+    let last = final_state(study).map(|state| blobs.get(&state));
+    let last = last.and_then(|state| {
+        state
+            .map_err(|it| crate::system::stderr::report(&format!("{FINAL} is not written: {it}")))
+            .ok()
+    });
+    let last = last.and_then(|state| Checkpoint::decode(&state).ok()).unwrap_or_default();
+    for (place, files) in [(FILES, files), (FINAL, last.files)] {
+        let _ = std::fs::remove_dir_all(folder.join(place));
+        files
+            .iter()
+            .try_for_each(|(path, bytes)| folder.write(&format!("{place}/{path}"), bytes))?;
+    }
+    let (code, snapshot) = (folder.join(CODE), study.creation.manifest.code);
+    let unpacked = match snapshot.and_then(|blob| blobs.get(&blob.digest).ok()) {
+        Some(bytes) => archive::unpack(&bytes, &code),
+        None => facts.code.unpack(&code),
+    };
+    unpacked.map_err(|source| Error::file(&code, source))?;
+    if let Some(description) = for_use_elsewhere(folder, study, weights, facts) {
+        folder.write(CONFIG, json::text(description).as_bytes())?;
+    }
+    Ok(())
+}
+
+/// The last checkpoint of the best trial, if that is a command or function.
+pub(crate) fn final_state(study: &Study) -> Option<Digest> {
+    study.trial(study.best()?.0)?.last_state.filter(|_| study.creation.spec.keeps_slots())
+}
+
+/// The blobs besides the best checkpoint that cannot be rebuilt: top trials' files, and the code.
+pub(crate) fn irreplaceable(study: &Study) -> impl Iterator<Item = Digest> {
+    let code = study.creation.manifest.code.map(|blob| blob.digest);
+    study.top_states().chain(final_state(study)).chain(code).collect::<BTreeSet<_>>().into_iter()
+}
+
+/// The best trial for scripts.
+pub(crate) fn best_trial(
+    folder: &RunFolder,
+    study: &Study,
+    weights: Option<Digest>,
+) -> Option<BestTrial> {
+    let (id, best) = study.best()?;
+    let trial = study.trial(id)?;
+    let spec = &study.creation.spec;
+    // Whoever passes it on wants what a program was given.
+    let mut config = trial.config.clone();
+    config.retain(|name, _| !is_about_program(&trial.config, name));
+    Some(BestTrial {
+        study: spec.name.clone(),
+        trial: id.0,
+        epoch: best.epoch.0,
+        objective: best.value,
+        metric: spec.objective.metric.clone(),
+        direction: format!("{:?}", spec.objective.direction).to_lowercase(),
+        metrics: best_result(trial).map(|result| result.metrics.clone()),
+        test: kept_test(folder),
+        family: family_of(&trial.config).map(str::to_owned),
+        config: json::config(&config),
+        weights: model_file(folder).map(|path| path.display().to_string()),
+        weights_blake3: weights.map(|digest| digest.to_string()),
+        state_blake3: best.state.to_string(),
+    })
+}
+
+/// The best trial, with all that another program needs to use its weights.
+fn for_use_elsewhere(
+    folder: &RunFolder,
+    study: &Study,
+    weights: Digest,
+    facts: &Facts,
+) -> Option<Json> {
+    let config = &study.trial(study.best()?.0)?.config;
+    let name = model_file(folder).and_then(|path| Some(path.file_name()?.to_str()?.to_owned()));
+    let mut best = json!(BestTrial { weights: name, ..best_trial(folder, study, Some(weights))? });
+    best["problem"] = json!(facts.problem);
+    best["transform"] = json!(facts.transform);
+    if let (Some(class), Some(folder)) = (config.get("class"), config.get(FOLDER)) {
+        // Beside this file, if it came from elsewhere.
+        let folder = if facts.code.is_empty() && study.creation.manifest.code.is_none() {
+            json::value(folder)
+        } else {
+            json!("code")
+        };
+        let data = described_with(&facts.problem, facts.dataset(&study.creation.manifest).as_ref());
+        best["python"] = json!({"class": json::value(class), "folder": folder, "data": data});
+    }
+    Some(best)
+}
+
+/// The file of the best model, if there is one.
+fn model_file(folder: &RunFolder) -> Option<PathBuf> {
+    MODELS.iter().map(|name| folder.join(name)).find(|path| path.exists())
+}
+
+/// The digest of the file of the best model, if there is one.
+pub(crate) fn weights_digest(folder: &RunFolder) -> Option<Digest> {
+    let file = std::fs::File::open(model_file(folder)?).ok()?;
+    Some(Digest(*blake3::Hasher::new().update_reader(file).ok()?.finalize().as_bytes()))
+}
+
+/// The result of a trial's best epoch; the last one of a trial that never keeps within the limits.
+pub(crate) fn best_result(trial: &Trial) -> Option<&EpochResult> {
+    trial.best_result().or(trial.results.last())
+}

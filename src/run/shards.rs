@@ -1,0 +1,266 @@
+//! The shards of a study with `data.format = "files"`: which they are, and what each is for.
+
+use crate::error::Error;
+use crate::format::text::listed;
+use crate::run::launch::blamed;
+use crate::study_file::StudyFile;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use wallaby_core::ids::Digest;
+use wallaby_core::record::{self, Blob, Manifest, Shards};
+use wallaby_data::mistake::counted;
+use wallaby_data::shards::{self, Arranged, full_name, natural_order, unmatched};
+use wallaby_data::{DataError, HeldBack, PartFile};
+
+/// Above this, checkpoints are likely to cost more than the training between them.
+const PARTITIONS_MANY: usize = 256;
+
+/// A file that one of a study's patterns matches.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Match {
+    /// The key in `[data]`.
+    pub(crate) key: &'static str,
+    pub(crate) pattern: String,
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+}
+
+impl Match {
+    pub(crate) fn path(&self) -> String {
+        full_name(&self.pattern, &self.name)
+    }
+}
+
+/// The sizes of a pattern's files by name, and the brace alternatives that match.
+pub(crate) type Matches = (BTreeMap<String, u64>, BTreeSet<u32>);
+
+/// A shard whose content is known.
+pub(crate) struct Hashed {
+    pub(crate) found: Match,
+    pub(crate) digest: Digest,
+    /// `None` if it is on a cluster's nodes.
+    pub(crate) path: Option<PathBuf>,
+}
+
+/// A study's shards.
+pub(crate) struct StudyShards {
+    pub(crate) shards: Arranged<Hashed>,
+    /// Whether they stay on the nodes that have them.
+    pub(crate) in_place: bool,
+    pub(crate) replicas: Option<u32>,
+    pub(crate) remarks: Vec<String>,
+}
+
+pub(crate) fn wrong(file: &StudyFile, key: &'static str, problem: String) -> Error {
+    blamed(file, DataError::Key { key, problem })
+}
+
+/// Lists each pattern with `list`, and decides what each file is for.
+pub(crate) fn arrange(
+    file: &StudyFile,
+    remarks: &mut Vec<String>,
+    mut list: impl FnMut(&'static str, &str) -> Result<Matches, Error>,
+) -> Result<Arranged<Match>, Error> {
+    let spec = &file.data.spec;
+    let mut matches = |key, source: &wallaby_data::Source| {
+        let pattern = source.absolute().unwrap_or_else(|| source.path.clone());
+        let (mut sizes, matched) = list(key, &pattern)?;
+        let empty: Vec<String> =
+            sizes.extract_if(.., |_, bytes| *bytes == 0).map(|it| it.0).collect();
+        remarks.extend(
+            (!empty.is_empty()).then(|| format!("skipped empty files: {}", listed(&empty))),
+        );
+        if sizes.is_empty() {
+            let hint = "`wallaby submit` also looks on a cluster's nodes, under node.data_roots";
+            return Err(wrong(
+                file,
+                key,
+                format!(
+                    "{pattern} matches no file, expected a pattern such as shards/*.tar; {hint}"
+                ),
+            ));
+        }
+        let missing = unmatched(&pattern, &matched);
+        if !missing.is_empty() && !std::path::Path::new(&pattern).exists() {
+            return Err(wrong(file, key, format!("missing: {}", listed(&missing))));
+        }
+        let found = |(name, bytes)| Match { key, pattern: pattern.clone(), name, bytes };
+        let mut all: Vec<Match> = sizes.into_iter().map(found).collect();
+        all.sort_by(|a, b| natural_order(&a.name, &b.name));
+        Ok(all)
+    };
+    let mut training = matches("path", &spec.source)?;
+    let mut held_out = |key, part: &HeldBack| match part {
+        HeldBack::File(source) => matches(key, source),
+        HeldBack::Share(_) => Ok(Vec::new()),
+    };
+    let (validation, test) =
+        (held_out("validation", &spec.validation)?, held_out("test", &spec.test)?);
+    let held: BTreeSet<String> = validation.iter().chain(&test).map(Match::path).collect();
+    remarks.extend(gap(training.iter().chain(&validation).chain(&test)));
+    if training.iter().any(|it| !held.contains(&it.path())) {
+        training.retain(|it| !held.contains(&it.path()));
+    }
+    let arranged =
+        Arranged::new(spec, training, validation, test).map_err(|error| blamed(file, error))?;
+    if !file.stated.contains("data.validation") {
+        let names = listed(arranged.validation.iter().map(|it| &it.name));
+        remarks.push(format!(
+            "data.validation is not set, so these shards are held out for it: {names}"
+        ));
+    }
+    if arranged.partitions.len() > PARTITIONS_MANY && spec.partitions.is_none() {
+        remarks.push(format!(
+            "each of the {} training shards is a partition, with a checkpoint after it; data.partitions groups them",
+            arranged.partitions.len()
+        ));
+    }
+    Ok(arranged)
+}
+
+/// A hole in shards that are numbered consecutively otherwise.
+fn gap<'a>(shards: impl Iterator<Item = &'a Match>) -> Option<String> {
+    let mut series: BTreeMap<(&str, usize, &str), BTreeSet<u64>> = BTreeMap::new();
+    for Match { name, .. } in shards {
+        // `train-00003-of-00016.tar` counts by its first number.
+        let file = name.rfind('/').map_or(0, |slash| slash + 1);
+        let Some(start) = name[file..].find(|it: char| it.is_ascii_digit()).map(|at| file + at)
+        else {
+            continue;
+        };
+        let end = name[start..].trim_start_matches(|it: char| it.is_ascii_digit());
+        let digits = &name[start..name.len() - end.len()];
+        series
+            .entry((&name[..start], digits.len(), end))
+            .or_default()
+            .extend(digits.parse::<u64>());
+    }
+    series.iter().find_map(|((start, width, end), numbers)| {
+        let (first, last) = (*numbers.first()?, *numbers.last()?);
+        let is_dense = last - first < 3 * numbers.len() as u64 / 2;
+        let holes = is_dense.then(|| (first..last).filter(|it| !numbers.contains(it)))?;
+        let holes: Vec<String> = holes.map(|it| format!("{start}{it:0width$}{end}")).collect();
+        (!holes.is_empty()).then(|| format!("the numbered shards have a gap: {}", listed(&holes)))
+    })
+}
+
+/// The matches of patterns on this machine.
+#[derive(Default)]
+pub(crate) struct LocalShards(BTreeMap<String, shards::Listing>);
+
+impl LocalShards {
+    pub(crate) fn list(&mut self, pattern: &str) -> Result<Matches, String> {
+        let listing = shards::list(pattern, None)?;
+        let sizes = listing.shards.values().map(|it| (it.name.clone(), it.bytes)).collect();
+        let matches = (sizes, listing.matched.clone());
+        self.0.insert(pattern.to_owned(), listing);
+        Ok(matches)
+    }
+
+    /// Of a match that was listed here.
+    pub(crate) fn hash(&self, file: &StudyFile, found: &Match) -> Result<Hashed, Error> {
+        let opened = self.0[&found.pattern].shards[&found.name].open(None);
+        let (path, digest) =
+            opened.map_err(|why| wrong(file, found.key, format!("{}: {why}", found.path())))?;
+        Ok(Hashed { found: found.clone(), digest: Digest(digest), path: Some(path) })
+    }
+}
+
+impl StudyShards {
+    /// Finds and hashes the shards on this machine. S3 objects are downloaded to the user's cache.
+    pub(crate) fn here(file: &StudyFile) -> Result<Self, Error> {
+        let (mut local, mut remarks) = (LocalShards::default(), Vec::new());
+        let list = |key, pattern: &str| {
+            local.list(pattern).map_err(|why| wrong(file, key, format!("{pattern}: {why}")))
+        };
+        let shards = arrange(file, &mut remarks, list)?.try_map(|found| local.hash(file, found))?;
+        Ok(Self::new(shards, false, file.data.replicas, remarks))
+    }
+
+    pub(crate) fn new(
+        shards: Arranged<Hashed>,
+        in_place: bool,
+        replicas: Option<u32>,
+        mut remarks: Vec<String>,
+    ) -> Self {
+        let mut first = BTreeMap::new();
+        let pairs = shards
+            .all()
+            .map(|shard| (*first.entry(shard.digest).or_insert(&shard.found), &shard.found));
+        let twins: Vec<_> = pairs.filter(|(a, b)| !std::ptr::eq(*a, *b)).collect();
+        let twins = twins
+            .iter()
+            .map(|(a, b)| format!("{} (data.{}) and {} (data.{})", a.name, a.key, b.name, b.key));
+        let twins: Vec<String> = twins.collect();
+        remarks.extend((!twins.is_empty()).then(|| {
+            format!(
+                "identical shards count twice, and inflate the metrics if one is held out: {}",
+                listed(&twins)
+            )
+        }));
+        Self { shards, in_place, replicas, remarks }
+    }
+
+    /// The files that are on this machine, and what the journal has of all.
+    pub(crate) fn manifest(&self) -> (Vec<PartFile>, Manifest) {
+        let part = |it: &Hashed| {
+            Some(PartFile {
+                path: it.path.clone()?,
+                digest: it.digest.0,
+                rows: 0,
+                bytes: it.found.bytes,
+            })
+        };
+        let shard = |it: &Hashed| record::Shard {
+            name: it.found.name.clone(),
+            blob: Blob { digest: it.digest, rows: 0, bytes: it.found.bytes },
+        };
+        let all = |shards: &Vec<Hashed>| shards.iter().map(shard).collect();
+        let Arranged { partitions, validation, test } = &self.shards;
+        let shards = Shards {
+            partitions: partitions.iter().map(all).collect(),
+            validation: all(validation),
+            test: all(test),
+            in_place: self.in_place,
+            replicas: self.replicas,
+        };
+        (self.shards.all().filter_map(part).collect(), Manifest::of_shards(shards))
+    }
+}
+
+/// How many shards of which size there are, if the data is users' own files.
+pub(crate) fn summary(manifest: &Manifest) -> Option<String> {
+    let shards = manifest.shards.as_ref().filter(|_| manifest.validation.rows == 0)?;
+    let told = |kind: &str, shards: Vec<&record::Shard>| {
+        let megabytes = shards.iter().map(|it| it.blob.bytes).sum::<u64>() as f64 / 1e6;
+        let count =
+            counted(shards.len() as u64, &format!("{kind} shard"), &format!("{kind} shards"));
+        (!shards.is_empty()).then(|| format!("{count} ({megabytes:.1} MB)"))
+    };
+    let parts = [
+        told("training", shards.partitions.iter().flatten().collect()),
+        told("validation", shards.validation.iter().collect()),
+        told("test", shards.test.iter().collect()),
+    ];
+    Some(parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+}
+
+/// Names the users' files that differ between two studies; `None` if none do.
+pub(crate) fn differences(then: &Manifest, now: &Manifest) -> Option<String> {
+    let files = |manifest: &Manifest| {
+        summary(manifest)?;
+        let all = manifest.shards.as_ref()?.all().map(|it| (it.name.clone(), it.blob.digest));
+        Some(all.collect::<BTreeSet<_>>())
+    };
+    let (then, now) = (files(then)?, files(now)?);
+    let names = |a: &BTreeSet<(String, Digest)>, b| {
+        a.difference(b).map(|it| it.0.clone()).collect::<BTreeSet<_>>()
+    };
+    let (gone, new) = (names(&then, &now), names(&now, &then));
+    let kinds = [("changed", &gone & &new), ("missing", &gone - &new), ("new", &new - &gone)];
+    let told = kinds
+        .iter()
+        .filter(|it| !it.1.is_empty())
+        .map(|(kind, names)| format!("{kind}: {}", listed(names)));
+    Some(told.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
+}

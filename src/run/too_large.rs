@@ -1,0 +1,46 @@
+//! Looks for trials whose models no node could hold, before any of them is proposed: what samplers
+//! propose follows from the study and its seed alone.
+
+use crate::run::launch::{Data, Understood};
+use wallaby_core::ids::TrialId;
+use wallaby_core::memory::{Shares, TooLarge};
+use wallaby_core::search::{Ask, History, sampler};
+use wallaby_core::spec::SamplerKind;
+use wallaby_train::{DeviceKind, Registry};
+
+/// So many trials are looked at.
+const TRIALS: u32 = 1000;
+
+/// The first trial that does not fit a node of so many bytes of memory, in words.
+pub(crate) fn too_large(
+    study: &Understood,
+    memory: u64,
+    device: DeviceKind,
+    registry: &Registry,
+) -> Option<String> {
+    let (spec, shares) = (&study.spec, Shares::of(memory));
+    // What a sampler learns cannot be foreseen; it begins with random configurations.
+    let kind = spec.search.sampler;
+    let sampler = sampler(if kind.learns() { SamplerKind::Random } else { kind });
+    let Data::Preprocessed(plan) = &study.data else { return None };
+    let [training, validation, test] = plan.rows();
+    let rows = training.div_ceil(plan.partitions().max(1)).max(validation).max(test) as u64;
+    let trials = spec.trials_max().min(u64::from(TRIALS)) as u32;
+    (0..trials).find_map(|trial| {
+        let (space, models, history) = (&spec.search.space, &spec.models, &History::new());
+        let ask = Ask { space, models, history, seed: spec.seed, trial, planned: trials };
+        let point = sampler.propose(&ask)?;
+        let config = models.complete(point.clone());
+        // What makes no model fails by itself, and says why.
+        let (family, config) = registry.of(&config).ok()?;
+        let needed = family.memory(&config, &plan.problem, device, rows).ok()?;
+        let error = (needed > shares.units).then_some(TooLarge { needed, shares })?;
+        let settings = point.iter().map(|(name, value)| format!("{name} = {value}"));
+        let settings = settings.collect::<Vec<_>>().join(", ");
+        let settings = if settings.is_empty() { "as it is set" } else { &settings };
+        Some(format!(
+            "{} ({settings}) is too large: {error}; expected a smaller model or smaller batches",
+            TrialId(trial)
+        ))
+    })
+}

@@ -1,0 +1,263 @@
+//! Does a trial again from its journaled visits and compares every state and every metric, bit
+//! by bit. Uses the trainers' own computation, without their actors, and writes nothing but
+//! partitions that were damaged.
+
+use crate::cluster::Distant;
+use crate::error::Error;
+use crate::format::text::class_name;
+use crate::run::folder::Lock;
+use crate::run::launch::workbench;
+use crate::run::recorded::Recorded;
+use std::sync::Arc;
+use tempfile::TempDir;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::workbench::Workbench;
+use wallaby_core::engine::{Start, Try, check_decisions};
+use wallaby_core::ids::{Digest, SlotId, TrialId};
+use wallaby_core::record::{Commit, Entry, Record};
+use wallaby_core::study::Study;
+use wallaby_core::trial::Trial;
+use wallaby_core::unit::{Failure, Output, Step, Unit};
+use wallaby_train::{Progress, Registry, canary};
+
+/// What came of doing a trial again.
+pub(crate) enum Verdict {
+    /// Every bit is the same; so many units were done.
+    Equal(usize),
+    /// The first difference, in words.
+    Different(String),
+    /// So many units are equal; the next was computed in another numerics class, and differs here.
+    OtherClass(usize, Unit, Digest),
+}
+
+/// How far doing a trial again has come.
+enum Retraced {
+    /// To its end; so many units were done.
+    Whole(usize),
+    /// To the state that was looked for.
+    Found,
+    /// To the first difference, after `equal` units, in a unit that was computed in `class`.
+    Different { what: String, equal: usize, unit: Unit, class: Option<Digest> },
+}
+
+/// Verifies trials of one run.
+pub(crate) struct Verifier {
+    entries: Vec<Entry>,
+    study: Study,
+    workbench: Arc<Workbench>,
+    /// Of a run that was read: its blobs are nobody else's as long as it is verified.
+    _lock: Option<Lock>,
+    /// Of a study of a cluster: its blobs are here as long as it is verified.
+    _distant: Option<Distant>,
+}
+
+impl Verifier {
+    /// Of a journal that folds to `study`.
+    pub(crate) fn new(entries: Vec<Entry>, study: Study, workbench: Arc<Workbench>) -> Self {
+        Self { entries, study, workbench, _lock: None, _distant: None }
+    }
+
+    /// Of a run that was read.
+    pub(crate) fn of_run(recorded: Recorded, registry: &Registry) -> Result<Self, Error> {
+        recorded.bring_data()?;
+        let file = recorded.study_file(registry)?;
+        let facts = recorded.facts()?;
+        let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
+        let workbench = workbench(&recorded.study.creation, &file, &facts, blobs, registry)?;
+        let verifier = Self::new(recorded.entries, recorded.study, Arc::new(workbench));
+        Ok(Self { _lock: recorded.lock, _distant: recorded.distant, ..verifier })
+    }
+
+    /// The trials of the run.
+    pub(crate) fn trials(&self) -> Vec<TrialId> {
+        self.study.trials.iter().map(|trial| trial.id).collect()
+    }
+
+    /// The study that is verified.
+    pub(crate) fn study(&self) -> &Study {
+        &self.study
+    }
+
+    /// The numerics class of this machine.
+    pub(crate) fn own_class(&self) -> Result<Digest, Error> {
+        canary(self.workbench.devices.first()).map_err(|error| Error::Unexpected(error.to_string()))
+    }
+
+    /// Makes all decisions of the study again; how many there were, or the first that is another one.
+    pub(crate) fn check_decisions(&self) -> Result<usize, String> {
+        check_decisions(&self.entries).map_err(|deviation| deviation.to_string())
+    }
+
+    /// Does a trial again on this machine, whose numerics class is `own`.
+    pub(crate) fn verify(&self, id: TrialId, own: Digest) -> Result<Verdict, Error> {
+        Ok(match self.retrace(id, None, &self.scratch()?.1)? {
+            Retraced::Whole(units) => Verdict::Equal(units),
+            Retraced::Different { equal, unit, class: Some(class), .. } if class != own => {
+                Verdict::OtherClass(equal, unit, class)
+            }
+            Retraced::Different { what, .. } => Verdict::Different(what),
+            Retraced::Found => unreachable!("no state was looked for"),
+        })
+    }
+
+    /// A store for the checkpoints on the way, on the run's disk if that is writable.
+    fn scratch(&self) -> Result<(TempDir, Arc<BlobStore>), Error> {
+        let folder = self.workbench.blobs.scratch().or_else(|_| TempDir::new());
+        let folder = folder.map_err(|source| Error::file(&std::env::temp_dir(), source))?;
+        let store = BlobStore::open(folder.path())?;
+        Ok((folder, Arc::new(store)))
+    }
+
+    /// Does a trial again until it has this state, and stores that; the inner error says why it does not
+    /// get there.
+    pub(crate) fn restore(&self, id: TrialId, wanted: Digest) -> Result<Result<(), String>, Error> {
+        let (_folder, states) = self.scratch()?;
+        Ok(match self.retrace(id, Some(wanted), &states) {
+            Ok(Retraced::Found) => {
+                let (state, bytes) = states.reader(&wanted, 0)?;
+                Ok(self.workbench.blobs.put_state(state, bytes, true).map(drop)?)
+            }
+            Ok(Retraced::Different { unit, class: Some(class), .. })
+                if class != self.own_class()? =>
+            {
+                return Err(Error::OtherNumerics(format!(
+                    "the checkpoint of {id} is not stored, and retraining here gives other bits: {unit} \
+                     ran in another numerics class ({}). Use the machine and release that trained it; \
+                     if it completed, `wallaby weights --last` gives its last epoch",
+                    class_name(class)
+                )));
+            }
+            Ok(Retraced::Different { what, .. }) => Err(what),
+            Ok(Retraced::Whole(_)) => Err(format!("{id} never had state {wanted}")),
+            // With its data the way back to the state is lost.
+            Err(Error::NotRedone { failure: failure @ Failure::DataUnusable(_), unit }) => {
+                Err(format!("{unit}: {failure}"))
+            }
+            Err(error) => return Err(error),
+        })
+    }
+
+    fn retrace(
+        &self,
+        id: TrialId,
+        wanted: Option<Digest>,
+        states: &Arc<BlobStore>,
+    ) -> Result<Retraced, Error> {
+        let first = self.entries.first().map(|entry| &entry.record);
+        let Some(Record::StudyCreated(creation)) = first else {
+            return Err(Error::Unexpected("the journal has no creation record".to_owned()));
+        };
+        let mut study = Study::new((**creation).clone());
+        let mut units = 0;
+        for entry in self.entries.iter().skip(1) {
+            if let Some(commit) = commit_of(entry, id) {
+                if let Some(what) = self.redo(&study, commit, states)? {
+                    let (unit, class) =
+                        (commit.unit, commit.numerics.or(study.numerics.last().copied()));
+                    return Ok(Retraced::Different { what, equal: units, unit, class });
+                }
+                units += 1;
+                if wanted == Some(commit.output.state) {
+                    return Ok(Retraced::Found);
+                }
+            }
+            study.apply(entry).map_err(|why| Error::Unexpected(why.to_string()))?;
+            if let Record::TrialProposed { trial, from: Some((donor, _)), .. } = &entry.record
+                && *trial == id
+                && let Some(begins) = study.trial(id).and_then(Trial::newest)
+            {
+                match self.retrace(*donor, Some(begins.state), states)? {
+                    // If it was not found, its first unit reports that.
+                    Retraced::Found | Retraced::Whole(_) => {}
+                    different => return Ok(different),
+                }
+            }
+            let trial = study.trial(id).filter(|_| commit_of(entry, id).is_some());
+            if let Some(trial) = trial {
+                for state in states.list()? {
+                    if trial.checkpoints.iter().all(|it| it.state != state) {
+                        states.remove(&state)?;
+                    }
+                }
+            }
+        }
+        Ok(Retraced::Whole(units))
+    }
+
+    /// Does one unit again; says what differs.
+    fn redo(
+        &self,
+        study: &Study,
+        commit: &Commit,
+        states: &Arc<BlobStore>,
+    ) -> Result<Option<String>, Error> {
+        let unit = commit.unit;
+        let trial = study.trial(unit.trial).ok_or_else(|| unknown(unit.trial))?;
+        let input = trial.newest().map(|checkpoint| checkpoint.state);
+        if let Some(state) = input.filter(|state| !states.contains(state)) {
+            return Err(Error::StateUnknown { unit, state });
+        }
+        let start = Start {
+            attempt: Try {
+                slot: SlotId { index: 0, ..commit.slot },
+                unit,
+                fence: commit.fence,
+                input,
+            },
+            source: None,
+            config: trial.config.clone(),
+            closes_epoch: false,
+            epochs: Some(study.creation.spec.budget.epochs),
+            history: study.history(trial),
+        };
+        let Output { state, metrics, program, .. } =
+            match self.workbench.execute_in(states, &start, &Progress::default()) {
+                Ok(computed) => computed,
+                Err(failure) if is_verdict(&failure) => {
+                    return Ok(Some(format!("{unit}: {failure}")));
+                }
+                Err(failure) => return Err(Error::NotRedone { unit, failure }),
+            };
+        let expected = commit.output.state;
+        if state != expected {
+            return Ok(Some(format!("{unit}: state {state}, journaled {expected}")));
+        }
+        if let (Step::Train(_), Some(found)) = (unit.step, program) {
+            // A program's metrics are part of its state; its return value is not.
+            let journaled = commit.output.program.as_ref().filter(|it| it.exit != found.exit);
+            return Ok(
+                journaled.map(|it| format!("{unit}: {:?}, journaled {:?}", found.exit, it.exit))
+            );
+        }
+        let same = |(name, value): (&String, &f64)| {
+            metrics.get(name).is_some_and(|found| found.to_bits() == value.to_bits())
+        };
+        let differs = commit.output.metrics.iter().find(|metric| !same(*metric));
+        Ok(differs.map(|(name, value)| {
+            format!("{unit}: {name} {:?}, journaled {value}", metrics.get(name))
+        }))
+    }
+}
+
+/// Whether a failure says that the bits are others; the rest is the machine's.
+fn is_verdict(failure: &Failure) -> bool {
+    matches!(
+        failure,
+        Failure::Diverged(_)
+            | Failure::Refused(_)
+            | Failure::Panicked(_)
+            | Failure::Program(_)
+            | Failure::StateUnusable { .. }
+    )
+}
+
+fn commit_of(entry: &Entry, id: TrialId) -> Option<&Commit> {
+    match &entry.record {
+        Record::UnitCommitted(commit) if commit.unit.trial == id => Some(commit),
+        _ => None,
+    }
+}
+
+fn unknown(id: TrialId) -> Error {
+    Error::Unexpected(format!("{id} is not in the journal"))
+}

@@ -1,0 +1,178 @@
+//! Every operation on studies and clusters, written once for the CLI, the REST API and Python.
+//!
+//! A [`Service`] acts for one [`Caller`]. Each operation authorises first, and reaches a study only
+//! through a [`StudyHandle`], which has a local and a cluster implementation. Calls block; they never
+//! print, and send warnings to the caller's sink.
+
+mod admin;
+mod budget;
+mod cache;
+mod changes;
+mod cluster;
+mod eligibility;
+mod ensure;
+mod export;
+mod fetch;
+mod handle;
+mod idempotency;
+pub(crate) mod job;
+mod local;
+mod models;
+mod queries;
+mod shards;
+mod start;
+mod submission;
+mod submit;
+mod surroundings;
+pub(crate) mod training;
+mod watching;
+
+pub(crate) use admin::{MemberChange, new_token, voters};
+pub(crate) use changes::Accepted;
+pub(crate) use eligibility::idle_slots;
+pub(crate) use ensure::Ensured;
+pub(crate) use export::{Archive, Exported};
+pub(crate) use fetch::Extent;
+pub(crate) use models::Weights;
+pub(crate) use queries::Trials;
+pub(crate) use start::Placement;
+pub(crate) use submission::{Submission, Upload};
+pub(crate) use submit::SubmitOptions;
+pub(crate) use watching::Watching;
+
+use crate::api::requests::StudyRef;
+use crate::api::roles::{Caller, Operation};
+use crate::cluster::Client;
+use crate::error::{ClusterError, Error};
+use crate::run::folder::RunFolder;
+use crate::system::stderr::report;
+use cache::Cache;
+use cluster::ClusterStudy;
+use handle::StudyHandle;
+use local::LocalStudy;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use wallaby_train::Registry;
+
+/// See the module. Clones share their cache and connections.
+#[derive(Clone)]
+pub(crate) struct Service {
+    /// The folder whose runs are listed, and in which new ones start.
+    runs: Option<PathBuf>,
+    cluster: Option<Arc<Client>>,
+    /// A node's folder for uploads and temporary files.
+    node_folder: Option<PathBuf>,
+    registry: Registry,
+    cache: Arc<Cache>,
+    caller: Caller,
+    idempotency_key: Option<String>,
+    warnings: Arc<dyn Fn(&str) + Send + Sync>,
+}
+
+impl Service {
+    /// For the owner of this process, with warnings on standard error.
+    pub(crate) fn new(runs: Option<PathBuf>, cluster: Option<Client>, registry: &Registry) -> Self {
+        Self {
+            runs,
+            cluster: cluster.map(Arc::new),
+            node_folder: None,
+            registry: registry.clone(),
+            cache: Arc::default(),
+            caller: Caller::Owner,
+            idempotency_key: None,
+            warnings: Arc::new(report),
+        }
+    }
+
+    /// Of a node, which has no local runs.
+    pub(crate) fn of_node(folder: PathBuf, cluster: Client, registry: &Registry) -> Self {
+        Self { node_folder: Some(folder), ..Self::new(None, Some(cluster), registry) }
+    }
+
+    pub(crate) fn on_behalf_of(&self, caller: Caller) -> Self {
+        let cluster = match (&self.cluster, caller.name()) {
+            (Some(client), Some(name)) => Some(Arc::new(client.on_behalf_of(name))),
+            (client, _) => client.clone(),
+        };
+        Self { caller, cluster, ..self.clone() }
+    }
+
+    /// A change that is repeated with the same key is applied once.
+    pub(crate) fn with_idempotency_key(self, idempotency_key: Option<String>) -> Self {
+        Self { idempotency_key, ..self }
+    }
+
+    pub(crate) fn with_warnings(self, sink: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Self { warnings: Arc::new(sink), ..self }
+    }
+
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    pub(crate) fn has_cluster(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    pub(crate) fn is_node(&self) -> bool {
+        self.node_folder.is_some()
+    }
+
+    /// Where a server keeps uploads and builds archives.
+    pub(crate) fn workspace(&self) -> PathBuf {
+        self.node_folder.clone().or(self.runs.clone()).unwrap_or_else(std::env::temp_dir)
+    }
+
+    /// The study that a URL names. If a run and a cluster study share a name, `cluster:NAME` is the
+    /// latter.
+    pub(crate) fn resolve(&self, name: &str) -> Result<StudyRef, Error> {
+        let plain = name.strip_prefix("cluster:").unwrap_or(name);
+        if !(plain.is_empty() || plain.starts_with('.') || plain.contains(['/', '\\', '\0'])) {
+            let folder = self.runs.as_ref().filter(|_| plain == name).map(|runs| runs.join(name));
+            if let Some(folder) = folder.filter(|folder| folder.join("run.json").is_file()) {
+                return Ok(StudyRef::Local(folder));
+            } else if self.has_cluster() {
+                return Ok(StudyRef::Cluster(plain.to_owned()));
+            }
+        }
+        Err(Error::NotFound(format!("there is no study {name:?}")))
+    }
+
+    fn warn(&self, message: &str) {
+        (self.warnings)(message);
+    }
+
+    /// Authorises an operation on a study.
+    fn open(&self, operation: Operation, study: &StudyRef) -> Result<Box<dyn StudyHandle>, Error> {
+        self.caller.authorize(operation)?;
+        Ok(match study {
+            StudyRef::Local(path) => Box::new(LocalStudy(RunFolder::at(path))),
+            StudyRef::Cluster(name) => Box::new(ClusterStudy {
+                client: self.client(operation)?.clone(),
+                name: name.clone(),
+            }),
+        })
+    }
+
+    /// Authorises an operation on the cluster.
+    pub(crate) fn client(&self, operation: Operation) -> Result<&Arc<Client>, Error> {
+        self.caller.authorize(operation)?;
+        Ok(self.cluster.as_ref().ok_or(ClusterError::NotConfigured)?)
+    }
+
+    /// Authorises an operation that only a cluster study has.
+    fn cluster_study<'a>(
+        &self,
+        operation: Operation,
+        study: &'a StudyRef,
+    ) -> Result<(&Arc<Client>, &'a str), Error> {
+        match (self.client(operation)?, study) {
+            (client, StudyRef::Cluster(name)) => Ok((client, name)),
+            _ => Err(Error::NotFound(format!("{study} is a local run, expected a cluster study"))),
+        }
+    }
+
+    fn runs(&self) -> Option<&Path> {
+        self.runs.as_deref()
+    }
+}

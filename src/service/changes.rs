@@ -1,0 +1,194 @@
+//! Operations that change an existing study.
+
+use super::Service;
+use super::budget::{check_extension, expect_more, extended_budget, reread};
+use super::handle::{Change, Delivery};
+use super::training::Runnable;
+use crate::api::requests::{ExtendRequest, LabelRequest, RetryRequest, StudyRef};
+use crate::api::responses::Ack;
+use crate::api::roles::Operation;
+use crate::cluster::block_on;
+use crate::error::Error;
+use crate::format::text::listed;
+use crate::run::folder::resume_command;
+use crate::run::recorded::Recorded;
+use std::path::Path;
+use wallaby_core::cluster::label::{Label, LabelChange};
+use wallaby_core::ids::TrialId;
+use wallaby_core::spec::PolicyKind;
+use wallaby_core::study::{Phase, Study};
+
+/// A change after which the study has work to do.
+pub(crate) struct Accepted {
+    pub(crate) ack: Ack,
+    /// A local study that no process runs: the caller has to.
+    pub(crate) runnable: Option<Runnable>,
+}
+
+impl From<Ack> for Accepted {
+    fn from(ack: Ack) -> Self {
+        Self { ack, runnable: None }
+    }
+}
+
+impl Service {
+    pub(crate) fn pause(&self, study: &StudyRef) -> Result<Ack, Error> {
+        self.open(Operation::PauseStudy, study)?.send(Change::Pause)?;
+        Ok(Ack::of(study, format!("{study} pauses; `wallaby resume {study}` resumes it")))
+    }
+
+    pub(crate) fn cancel(&self, study: &StudyRef) -> Result<Ack, Error> {
+        self.open(Operation::CancelStudy, study)?.send(Change::Cancel)?;
+        Ok(Ack::of(study, format!("{study} is cancelled")))
+    }
+
+    pub(crate) fn resume(&self, study: &StudyRef) -> Result<Accepted, Error> {
+        let delivery = self.open(Operation::ResumeStudy, study)?.send(Change::Resume)?;
+        Ok(self.accept(study, delivery, format!("{study} resumes, unless it has ended")))
+    }
+
+    pub(crate) fn extend(
+        &self,
+        study: &StudyRef,
+        request: &ExtendRequest,
+    ) -> Result<Accepted, Error> {
+        let handle = self.open(Operation::ExtendStudy, study)?;
+        self.once(&*handle, study, request, |recorded, key| {
+            let budget = extended_budget(request, &recorded, &self.registry)?;
+            check_extension(&recorded, &budget, |warning| self.warn(warning))?;
+            drop(recorded);
+            let delivery = handle.send(Change::Budget(budget, key))?;
+            Ok(self.accept(study, delivery, format!("{study} has its new budget")))
+        })
+    }
+
+    /// `assignments` are `NAME=VALUE`, in study-file syntax.
+    pub(crate) fn enqueue(&self, study: &StudyRef, assignments: &[String]) -> Result<Ack, Error> {
+        let handle = self.open(Operation::TryConfiguration, study)?;
+        if assignments.is_empty() {
+            return Err(Error::Usage("config: expected at least one hyperparameter".to_owned()));
+        }
+        self.once(&*handle, study, &assignments, |recorded, key| {
+            let overrides: Vec<_> =
+                assignments.iter().map(|it| format!("search.first.{it}")).collect();
+            let file = reread(&recorded, &overrides, &self.registry).map_err(|error| {
+                Error::Usage(error.to_string().replace("--set search.first.", ""))
+            })?;
+            let config = file.search.first.into_iter().next().unwrap_or_default();
+            let has_room = has_room(&recorded)?;
+            drop(recorded);
+            match handle.send(Change::Enqueue(config, key))? {
+                _ if !has_room => self.warn(&format!(
+                    "its budget is spent: `wallaby extend {study} --trials +1` runs this trial"
+                )),
+                Delivery::Applied => {}
+                _ => self.warn(&format!("`{}` resumes the study", resume_hint(study))),
+            }
+            Ok(Ack::of(study, "the configuration is queued as the next trial".to_owned()))
+        })
+    }
+
+    pub(crate) fn retry(
+        &self,
+        study: &StudyRef,
+        request: &RetryRequest,
+    ) -> Result<Accepted, Error> {
+        let handle = self.open(Operation::RetryTrials, study)?;
+        let recorded = handle.read()?;
+        let trials = failed_trials(&recorded.study, &request.trials)?;
+        if trials.is_empty() {
+            self.warn(&format!("{study} has no failed trial to retry"));
+            return Ok(Ack::of(study, String::new()).into());
+        }
+        expect_more(&recorded, &recorded.study.creation.spec.budget, true)?;
+        drop(recorded);
+        let message = format!("queued again: {}", listed(&trials));
+        Ok(self.accept(study, handle.send(Change::Retry(trials))?, message))
+    }
+
+    fn accept(&self, study: &StudyRef, delivery: Delivery, message: String) -> Accepted {
+        let ack = Ack::of(study, message);
+        match delivery {
+            Delivery::Idle(runnable) => return Accepted { ack, runnable: Some(runnable) },
+            Delivery::Blocked(process) => self.warn(&format!(
+                "{study} is locked by process {process}, which does not run it: the next `{}` applies \
+                 the change",
+                resume_hint(study)
+            )),
+            Delivery::Applied => {}
+        }
+        ack.into()
+    }
+
+    pub(crate) fn label(&self, study: &StudyRef, request: &LabelRequest) -> Result<Ack, Error> {
+        let handle = self.open(Operation::LabelStudy, study)?;
+        let tags = request.tags.as_ref().map(|tags| {
+            tags.split(',')
+                .map(str::trim)
+                .filter(|tag| !tag.is_empty())
+                .map(str::to_owned)
+                .collect()
+        });
+        let mut change = LabelChange { tags, archived: request.archived, ..LabelChange::default() };
+        match (request.trial, request.note.clone()) {
+            (None, note) => change.note = note,
+            (Some(_), None) => return Err(Error::Usage("trial: expected a note too".to_owned())),
+            (Some(trial), Some(note)) => {
+                let count = self
+                    .view(Operation::LabelStudy, study, |it| Ok(it.recorded.study.trials.len()))?;
+                if trial as usize >= count {
+                    let why = format!("{study} has {count} trials, numbered from 0");
+                    return Err(Error::Usage(format!("--trial {trial}: {why}")));
+                }
+                change.trials.insert(TrialId(trial), note);
+            }
+        }
+        let Label { note, tags, archived, trials, .. } = handle.label(change)?;
+        let tags = if tags.is_empty() { "none".to_owned() } else { tags.join(", ") };
+        let archived = if archived { "; archived" } else { "" };
+        let notes: String =
+            trials.iter().map(|(trial, note)| format!("\n{trial}: {note}")).collect();
+        Ok(Ack::of(study, format!("tags: {tags}{archived}\n{note}{notes}")))
+    }
+
+    pub(crate) fn delete(&self, study: &StudyRef) -> Result<Ack, Error> {
+        self.open(Operation::DeleteStudy, study)?.delete()?;
+        Ok(Ack::of(study, format!("{study} is removed")))
+    }
+
+    pub(crate) fn prioritise(&self, study: &StudyRef, priority: u32) -> Result<Ack, Error> {
+        let (client, name) = self.cluster_study(Operation::PrioritiseStudy, study)?;
+        block_on(client.set_priority(name, priority))?;
+        Ok(Ack::of(study, format!("{study} has priority {priority}")))
+    }
+}
+
+fn resume_hint(study: &StudyRef) -> String {
+    resume_command(Path::new(&study.to_string()))
+}
+
+/// Whether the budget allows another trial. A full population never does, which is an error.
+fn has_room(recorded: &Recorded) -> Result<bool, Error> {
+    let study = &recorded.study;
+    if let PolicyKind::Population { size, .. } = study.creation.spec.search.policy
+        && study.trials.len() >= size as usize
+    {
+        let why =
+            "trains a population: its new trials continue from others, expected another policy";
+        return Err(Error::Usage(format!("{} {why}", recorded.title())));
+    }
+    Ok((study.trials.len() as u64) < study.trials_max() && !matches!(study.phase, Phase::Ended(_)))
+}
+
+/// The `named` trials, which must have failed; by default all that have.
+fn failed_trials(study: &Study, named: &[u32]) -> Result<Vec<TrialId>, Error> {
+    let failed: Vec<u32> =
+        study.trials.iter().filter(|it| it.can_retry()).map(|it| it.id.0).collect();
+    if let Some(other) = named.iter().find(|trial| !failed.contains(trial)) {
+        let choices = if failed.is_empty() { "there is none".to_owned() } else { listed(&failed) };
+        return Err(Error::Usage(format!(
+            "trial {other} cannot be retried, expected a failed trial: {choices}"
+        )));
+    }
+    Ok(if named.is_empty() { &failed } else { named }.iter().copied().map(TrialId).collect())
+}

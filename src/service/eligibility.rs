@@ -1,0 +1,82 @@
+//! Tells the submitter of a study which nodes of a cluster will not run it, and why.
+
+use crate::error::Error;
+use crate::study_file::StudyFile;
+use std::collections::BTreeMap;
+use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role, StudyInfo, StudyPhase};
+use wallaby_train::DeviceKind;
+
+/// The device that the nodes of a study of built-in models must have, if any. Refuses one that no node
+/// has.
+pub(super) fn check_nodes(
+    file: &StudyFile,
+    nodes: &[NodeInfo],
+    warn: &dyn Fn(&str),
+) -> Result<Option<DeviceKind>, Error> {
+    let is_worker =
+        |it: &&NodeInfo| it.slots > 0 && !matches!(it.state, NodeState::Left | NodeState::Draining);
+    let mut workers: Vec<&NodeInfo> = nodes.iter().filter(is_worker).collect();
+    let mut device = file.required_device();
+    if file.program.is_some() {
+        return Ok(None);
+    }
+    if workers.is_empty() {
+        warn("no live node has a slot: the study waits until one joins");
+        return Ok(device);
+    }
+    if let Some(wanted) = device {
+        let has_it =
+            |it: &&NodeInfo| it.device.as_ref().is_none_or(|own| *own == wanted.to_string());
+        if workers.iter().any(has_it) {
+            workers.retain(has_it);
+        } else if wanted == DeviceKind::Cpu {
+            // Exported and cloned studies state the default.
+            warn("run.device is cpu, but all nodes train on GPUs: the study runs on those");
+            device = None;
+        } else {
+            let describe =
+                |it: &&NodeInfo| format!("{} has {}", it.name, it.device.as_deref().unwrap_or("?"));
+            let found: Vec<String> = workers.iter().map(describe).collect();
+            return Err(Error::Unfit(format!(
+                "run.device: no node has {wanted} ({}); start one with `--device {wanted}`, or submit \
+                 with `--set run.device=auto`",
+                found.join(", ")
+            )));
+        }
+    }
+    match (outside_largest_class(&workers, nodes), file.run.mixed_numerics) {
+        (None, _) => {}
+        (Some(_), true) => warn(
+            "run.numerics is mixed, and the nodes' CPUs or devices differ: the results depend on which \
+             node runs which unit, and are not bit-reproducible",
+        ),
+        (Some(others), false) => warn(&format!(
+            "{others} will not run this study: it stays in the numerics class with the most slots, to be \
+             bit-reproducible; `--set run.numerics=mixed` uses all nodes instead"
+        )),
+    }
+    Ok(device)
+}
+
+/// The workers outside the class that the leader will choose, if there are any.
+fn outside_largest_class(workers: &[&NodeInfo], nodes: &[NodeInfo]) -> Option<String> {
+    let mut slots: BTreeMap<&str, u32> = BTreeMap::new();
+    workers.iter().for_each(|node| *slots.entry(&node.numerics).or_default() += node.slots);
+    let leads = |class| nodes.iter().any(|it| it.role == Role::Leader && it.numerics == class);
+    let (largest, _) = slots.into_iter().max_by_key(|(class, slots)| (*slots, leads(*class)))?;
+    let others = workers.iter().filter(|node| node.numerics != largest);
+    let names: Vec<&str> = others.map(|node| node.name.as_str()).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// The slots that can take new units.
+pub(super) fn live_slots(nodes: &[NodeInfo]) -> u32 {
+    nodes.iter().filter(|node| node.state == NodeState::Alive).map(|node| node.slots).sum()
+}
+
+/// What to tell the user if the lag of a running study leaves slots of these nodes idle.
+pub(crate) fn idle_slots(study: &StudyInfo, nodes: &[NodeInfo]) -> Option<String> {
+    let limit = study.lag_limit.filter(|_| study.phase == StudyPhase::Running);
+    let left = study.trials_max.saturating_sub(study.trials_done);
+    crate::report::idle_slots::advice(limit, left, live_slots(nodes), &study.name)
+}

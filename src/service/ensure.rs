@@ -1,0 +1,123 @@
+//! The rules of a repeated call, as `wallaby.run` makes it: whether the study of a name is started,
+//! resumed or extended. They are the same for run folders and clusters.
+//!
+//! The name stands for the code and the settings, because only Python can hash a live function.
+//! Whether the data is the same is decided here, by its contents.
+
+use super::Service;
+use super::training::Runnable;
+use crate::api::requests::{ExtendRequest, StudyRef};
+use crate::api::roles::Operation;
+use crate::error::{ClusterError, Error};
+use crate::run::folder::FolderError;
+use crate::run::launch::{Prepared, understand_by};
+use crate::run::same_study::match_data;
+use crate::run::shards::StudyShards;
+use crate::study_file::StudyFile;
+use std::sync::Arc;
+use wallaby_actors::journal::JournalError;
+use wallaby_core::spec::SamplerKind;
+use wallaby_core::study::{Phase, Study};
+
+pub(crate) enum Ensured {
+    /// The study file is to be run or submitted under this name.
+    Start(StudyRef),
+    /// The study exists, with the requested budget.
+    Exists(StudyRef, Option<Runnable>),
+}
+
+impl Service {
+    /// Finds the study for `file`: `first`, or `first` with a numeric suffix if the data has changed.
+    pub(crate) fn ensure(&self, file: &StudyFile, first: &StudyRef) -> Result<Ensured, Error> {
+        let (mut data, mut outdated) = (None, None);
+        for number in 1_u64.. {
+            let name = numbered(first, number);
+            let study = match self.open(Operation::BeginStudy, &name)?.read() {
+                Err(error) if has_not_started(&error) => {
+                    if let Some(old) = outdated {
+                        self.warn(&format!(
+                            "the data has changed since {old} started; that study is kept"
+                        ));
+                    }
+                    return Ok(Ensured::Start(name));
+                }
+                recorded => recorded?.study,
+            };
+            if matches!(study.phase, Phase::Ended(_)) && study.best().is_none() {
+                // Whatever made every trial fail may have been fixed.
+                self.delete(&name)?;
+                return Ok(Ensured::Start(name));
+            }
+            let data = data.get_or_insert_with(|| self.current_data(file, first));
+            if data.as_mut().is_none_or(|data| match_data(data, &study.creation)) {
+                return self.proceed(file, name, &study);
+            }
+            outdated = Some(name);
+        }
+        unreachable!("some number is free")
+    }
+
+    /// `None` if the study has none, or it cannot be read now.
+    fn current_data(&self, file: &StudyFile, name: &StudyRef) -> Option<Prepared> {
+        let find_shards = |file: &StudyFile| match name {
+            StudyRef::Local(_) => StudyShards::here(file),
+            StudyRef::Cluster(_) => self.find_shards(file, false),
+        };
+        let understood = (!file.data.is_absent())
+            .then(|| understand_by(file.clone(), Arc::new(|_| ()), &find_shards))?;
+        let prepared = understood.and_then(|it| it.prepare(&std::env::temp_dir()));
+        let unreadable =
+            |error| self.warn(&format!("cannot check whether the data has changed: {error}"));
+        prepared.map_err(unreadable).ok()
+    }
+
+    fn proceed(&self, file: &StudyFile, name: StudyRef, study: &Study) -> Result<Ensured, Error> {
+        let runnable = match (larger_budget(file, study), &name) {
+            (Some(request), _) => self.extend(&name, &request)?.runnable,
+            (None, StudyRef::Local(_)) => self.resume(&name)?.runnable,
+            // Submitting again restores lost data.
+            _ if matches!(study.phase, Phase::Paused(_)) && !file.data.is_absent() => {
+                return Ok(Ensured::Start(name));
+            }
+            _ => None,
+        };
+        Ok(Ensured::Exists(name, runnable))
+    }
+}
+
+fn numbered(first: &StudyRef, number: u64) -> StudyRef {
+    let name = format!("{}-{number}", first.name());
+    match first {
+        _ if number == 1 => first.clone(),
+        StudyRef::Local(path) => StudyRef::Local(path.with_file_name(name)),
+        StudyRef::Cluster(_) => StudyRef::Cluster(name),
+    }
+}
+
+fn has_not_started(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Folder(FolderError::NotARun { .. })
+            | Error::NoResult { .. }
+            | Error::Journal(JournalError::Missing { .. })
+            | Error::Cluster(ClusterError::Refused { status: 404, .. })
+    )
+}
+
+/// The trials and epochs that `file` states beyond those of the study.
+fn larger_budget(file: &StudyFile, study: &Study) -> Option<ExtendRequest> {
+    let (spec, trials) = (&study.creation.spec, study.trials_max().max(study.trials.len() as u64));
+    let grid = spec.search.space.grid_len().filter(|_| spec.search.sampler == SamplerKind::Grid);
+    let larger = |key: &str, wanted: Option<u32>, current: u64| {
+        let wanted = wanted.filter(|it| file.stated.contains(key) && u64::from(*it) > current);
+        wanted.map(|it| it.to_string())
+    };
+    let request = ExtendRequest {
+        // A grid may have fewer points than the budget has trials.
+        trials: larger("budget.trials", file.budget.trials, trials)
+            .filter(|_| grid.is_none_or(|points| trials < points)),
+        epochs: larger("budget.epochs", Some(file.budget.epochs), spec.budget.epochs.into()),
+        ..ExtendRequest::default()
+    };
+    (request.trials.is_some() || request.epochs.is_some()).then_some(request)
+}

@@ -1,0 +1,200 @@
+//! Operations that copy a study elsewhere: tables, TensorBoard, MLflow, or a run folder.
+
+use super::fetch::{Extent, Fetched, fetch};
+use super::queries::needs_out;
+use super::{Service, Watching};
+use crate::api::requests::{ExportFormat, ExportRequest, StudyRef};
+use crate::api::responses::ExportedTable;
+use crate::api::roles::Operation;
+use crate::cluster::block_on;
+use crate::error::Error;
+use crate::format::sheet::{Formulas, Sheet};
+use crate::report::progress::Progress;
+use crate::report::ranking;
+use crate::run::folder::TENSORBOARD;
+use crate::run::recorded::{Recorded, facts_of};
+use crate::run::results::{final_state, write_best};
+use crate::system::scratch::Scratch;
+use crate::system::whole_file::write_out;
+use crate::trackers::{Mlflow, TensorBoard, mlflow_server, retell};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_core::study::Phase;
+
+/// A temporary file or folder, for a client to download.
+pub(crate) struct Archive {
+    pub(crate) path: PathBuf,
+    _scratch: Scratch,
+}
+
+/// What an export has produced.
+pub(crate) enum Exported {
+    Tables(Vec<ExportedTable>),
+    /// Where the tracker has the study.
+    Tracker(String),
+}
+
+impl Service {
+    /// What `write` puts at a temporary path that ends in `name`.
+    pub(crate) fn archive<T>(
+        &self,
+        name: &str,
+        write: impl FnOnce(&Path) -> Result<T, Error>,
+    ) -> Result<Archive, Error> {
+        let scratch = Scratch::new(&self.workspace())?;
+        let folder = scratch.join("out");
+        std::fs::create_dir(&folder).map_err(|source| Error::file(&folder, source))?;
+        let path = folder.join(name);
+        write(&path).map(|_| Archive { path, _scratch: scratch })
+    }
+
+    pub(crate) fn fetch(
+        &self,
+        study: &StudyRef,
+        folder: &Path,
+        extent: Extent,
+    ) -> Result<Fetched, Error> {
+        let (client, name) = self.cluster_study(Operation::FetchStudy, study)?;
+        block_on(fetch(client, name, folder, extent, &self.registry, &*self.warnings))
+    }
+
+    /// Reads a cluster study in order to follow it.
+    pub(crate) async fn watch(&self, name: &str) -> Result<Watching, Error> {
+        Watching::start(Arc::clone(self.client(Operation::FollowStudy)?), name).await
+    }
+
+    /// `out` defaults to a subfolder of the run. With `follow`, a tracker is fed until the study ends.
+    pub(crate) fn export(
+        &self,
+        study: &StudyRef,
+        request: &ExportRequest,
+        out: Option<&Path>,
+        follow: bool,
+    ) -> Result<Exported, Error> {
+        let (handle, format) = (self.open(Operation::ExportTables, study)?, request.format);
+        if format == ExportFormat::Mlflow && out.is_some() {
+            return Err(Error::Usage(
+                "--out does not apply to MLflow, which writes no files".to_owned(),
+            ));
+        }
+        let followed = if follow { self.follow(study, format, out)? } else { None };
+        let recorded = handle.read()?;
+        let metrics = &recorded.facts()?.metrics(&recorded.study);
+        let folder = |default: &str| match out {
+            Some(folder) => Ok(folder.to_owned()),
+            None if recorded.distant.is_some() => Err(needs_out("DIR")),
+            None if default == TENSORBOARD && recorded.in_use.is_some() => Err(Error::Usage(
+                "expected --out DIR, since the run may be writing these files itself".to_owned(),
+            )),
+            None => Ok(recorded.folder.join(default)),
+        };
+        let formulas = Formulas { raw: request.raw };
+        let (extension, encode): (_, &Encode) = match format {
+            ExportFormat::Csv => ("csv", &move |_, sheet| Ok(sheet.to_csv_with(formulas))),
+            ExportFormat::Json => ("json", &|_, sheet| Ok(sheet.to_json().into_bytes())),
+            ExportFormat::Parquet => ("parquet", &|name, sheet| sheet.to_parquet(name)),
+            ExportFormat::Mlflow => {
+                return self.log_to_mlflow(study, &recorded, followed).map(Exported::Tracker);
+            }
+            ExportFormat::Tensorboard => {
+                let folder = folder(TENSORBOARD)?;
+                if !follow {
+                    TensorBoard::open(&folder, &recorded.study, &recorded.entries, metrics)?;
+                }
+                return Ok(Exported::Tracker(folder.display().to_string()));
+            }
+        };
+        let folder = folder("export")?;
+        std::fs::create_dir_all(&folder)
+            .map_err(|source| Error::out(&folder, "a folder for the tables", source))?;
+        let write = |(table, sheet): (&'static str, Sheet)| {
+            let path = folder.join(format!("{table}.{extension}"));
+            let bytes = encode(table, &sheet).map_err(Error::Unexpected)?;
+            write_out(&path, &bytes)?;
+            let path = path.to_string_lossy().into_owned();
+            Ok(ExportedTable { table, path, rows: sheet.rows.len(), bytes: bytes.len() })
+        };
+        let study = &recorded.study;
+        let tables = [
+            ("trials", ranking::trials(study, metrics)),
+            ("epochs", ranking::epochs(study, metrics)),
+        ];
+        tables.into_iter().map(write).collect::<Result<_, _>>().map(Exported::Tables)
+    }
+
+    /// Feeds a tracker until the study ends. MLflow is returned, since it still needs the best model.
+    fn follow(
+        &self,
+        study: &StudyRef,
+        format: ExportFormat,
+        out: Option<&Path>,
+    ) -> Result<Option<Mlflow>, Error> {
+        let expected = |what: &str| Error::Usage(format!("--follow: expected {what}"));
+        let StudyRef::Cluster(name) = study else {
+            return Err(expected("a cluster study; `wallaby run` feeds these trackers itself"));
+        };
+        let mut watching = block_on(self.watch(name))?;
+        let (study, entries, mut mlflow) = (watching.study(), watching.entries(), None);
+        let mut listener: Box<dyn Progress> = match format {
+            ExportFormat::Tensorboard => {
+                let out = out.ok_or_else(|| expected("--out DIR for the files"))?;
+                let metrics = facts_of(&study.creation)?.metrics(study);
+                Box::new(TensorBoard::open(out, study, entries, &metrics)?)
+            }
+            ExportFormat::Mlflow => {
+                let mut listener = mlflow.insert(Mlflow::start(&server()?, name, study)).listener();
+                retell(entries, &mut listener)?;
+                Box::new(listener)
+            }
+            _ => return Err(expected("--format tensorboard or mlflow")),
+        };
+        let ended = |phase: &Phase| matches!(phase, Phase::Ended(_));
+        block_on(watching.follow(&mut *listener, ended, &*self.warnings))?;
+        Ok(mlflow)
+    }
+
+    fn log_to_mlflow(
+        &self,
+        study: &StudyRef,
+        recorded: &Recorded,
+        followed: Option<Mlflow>,
+    ) -> Result<String, Error> {
+        let (server, name) = (server()?, study.name());
+        let mlflow = match followed {
+            Some(mlflow) => mlflow,
+            None => {
+                let mlflow = Mlflow::start(&server, &name, &recorded.study);
+                retell(&recorded.entries, &mut mlflow.listener())?;
+                mlflow
+            }
+        };
+        download_best(recorded)?;
+        let last = recorded.entries.last().map_or(0, |entry| entry.at.0);
+        let warnings = mlflow.finish(&recorded.study, &recorded.folder, last, Duration::MAX);
+        warnings.map_err(Error::Untold)?.iter().for_each(|warning| self.warn(warning));
+        Ok(format!("{server} has {name}"))
+    }
+}
+
+/// Encodes a named table.
+type Encode = dyn Fn(&str, &Sheet) -> Result<Vec<u8>, String>;
+
+fn server() -> Result<String, Error> {
+    let why = "no MLflow server is configured, expected its URL in MLFLOW_TRACKING_URI";
+    mlflow_server().ok_or_else(|| Error::Usage(why.to_owned()))
+}
+
+/// Gives a cluster study the `best/` folder of a local run, if its best model is still stored.
+fn download_best(recorded: &Recorded) -> Result<(), Error> {
+    let best = recorded.study.best().filter(|_| recorded.distant.is_some());
+    let Some((_, best)) = best else { return Ok(()) };
+    recorded.bring_best()?;
+    recorded.bring(final_state(&recorded.study).into_iter())?;
+    let blobs = BlobStore::open(&recorded.folder.blobs())?;
+    if !blobs.is_whole(&best.state)? {
+        return Ok(());
+    }
+    write_best(&recorded.folder, &recorded.study, &recorded.facts()?, best.state, &blobs)
+}

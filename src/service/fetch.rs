@@ -1,0 +1,189 @@
+//! Makes a run folder of a study of a cluster, as `run` would have left it: everything that reads
+//! run folders works on it without the cluster.
+
+use crate::cluster::distant::bring;
+use crate::cluster::records::{OUTAGE_MAX, patiently};
+use crate::cluster::{Client, ClusterError, RemoteStudy};
+use crate::error::Error;
+use crate::report::files::{write_report, write_tables};
+use crate::run::best_model::BestModel;
+use crate::run::best_state::recorded_best_state;
+use crate::run::folder::{About, FolderError, Lock, RunFolder};
+use crate::run::launch::{THIS_NODE, workbench};
+use crate::run::open::{THE_STUDY, require_ours};
+use crate::run::recorded::{Recorded, migrate};
+use crate::run::results::{irreplaceable, write_best};
+use std::path::Path;
+use std::sync::Arc;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::history::{entries_of, journal_of};
+use wallaby_actors::journal::{Journal, read_journal};
+use wallaby_core::cluster::label::{Label, LabelChange};
+use wallaby_core::record::Entry;
+use wallaby_core::study::Phase;
+use wallaby_train::Registry;
+
+/// Records in one commit.
+const BATCH: usize = 1000;
+
+/// What was fetched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Fetched {
+    /// The records of the study.
+    pub(crate) records: usize,
+    /// The bytes of data and model that came over the network.
+    pub(crate) bytes: u64,
+    /// Whether the study has ended; if not, there is more to fetch later.
+    pub(crate) ended: bool,
+}
+
+/// How much of a study is fetched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Extent {
+    /// Also its partitions, unless they are shards in place. Without them, `verify` reads the data from its source.
+    pub(crate) data: bool,
+    /// Also what this computer can make of it: its best model if no node has that, and the test of it.
+    pub(crate) computed: bool,
+}
+
+/// Fetches a study into a folder that is new, or of the same study.
+///
+/// # Errors
+/// No answer, no such study, another study's folder, no room.
+pub(crate) async fn fetch(
+    client: &Arc<Client>,
+    name: &str,
+    path: &Path,
+    extent: Extent,
+    registry: &Registry,
+    warn: impl Fn(&str),
+) -> Result<Fetched, Error> {
+    let again = |error: &ClusterError| {
+        warn(&format!("{error}\ntrying again for up to {} s", OUTAGE_MAX.as_secs()));
+    };
+    patiently(async || client.nodes().await, again).await?;
+    let remote = RemoteStudy::read(Arc::clone(client), name).await?;
+    let (folder, study) = (RunFolder::at(path), &remote.study);
+    let lock = begin(&folder, &remote)?;
+    replace_journal(&folder, &remote.entries).await?;
+    let store = Arc::new(BlobStore::open(&folder.blobs())?);
+    let manifest = &study.creation.manifest;
+    let with_data = extent.data && !manifest.is_in_place();
+    let rows = manifest.data().map(|blob| blob.digest).filter(|_| with_data);
+    let test =
+        manifest.test_blobs().map(|blob| blob.digest).filter(|_| !with_data && extent.computed);
+    let best = study.best().map(|(_, best)| best.state);
+    let others = irreplaceable(study).filter(|digest| Some(*digest) != best);
+    let wanted = best.into_iter().chain(others).chain(test).chain(rows);
+    let brought = bring(client, wanted, &store, Some(&warn)).await?;
+    if let Some((why, others)) = brought.missing.split_first() {
+        let others = match others.len() {
+            0 => String::new(),
+            others => format!(", and {others} others are missing too"),
+        };
+        warn(&format!(
+            "{why}{others}; repeat the command once a node has them: submitting the study \
+             again restores its data. Without data, `verify` reads it from its source"
+        ));
+    }
+    let ended = matches!(study.phase, Phase::Ended(_));
+    let records = remote.entries.len();
+    // What follows computes, and speaks to nobody.
+    leave_results(folder, &lock, registry, extent, warn)?;
+    Ok(Fetched { records, bytes: brought.bytes, ended })
+}
+
+/// Makes the folder this study's, and nobody else's meanwhile.
+fn begin(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
+    let creation = &remote.study.creation;
+    let fingerprint = creation.fingerprint.to_string();
+    require_ours(folder, &fingerprint, false)?;
+    let lock = folder.lock()?;
+    require_ours(folder, &fingerprint, false)?;
+    migrate(folder, &lock)?;
+    require_earlier(folder, &remote.entries)?;
+    folder.write("study.json", creation.document.as_bytes())?;
+    folder.set_about(&About::new(&creation.spec.name, creation.fingerprint))?;
+    // What somebody has written here stays.
+    let Label { note, tags, trials, .. } = remote.info.label.clone();
+    if folder.label() == Label::default() {
+        folder.change_label(LabelChange {
+            note: Some(note),
+            tags: Some(tags),
+            archived: None,
+            trials,
+        })?;
+    }
+    Ok(lock)
+}
+
+/// Refuses a folder whose journal has other records than those that are to replace it: the same
+/// study, run elsewhere.
+fn require_earlier(folder: &RunFolder, entries: &[Entry]) -> Result<(), Error> {
+    if !folder.journal().exists() {
+        return Ok(());
+    }
+    let (records, _) = read_journal(&folder.journal())?;
+    if entries.starts_with(&entries_of(THE_STUDY, &records)?) {
+        return Ok(());
+    }
+    let why = "holds another run of this study, expected a new folder or one that this study was \
+               fetched into";
+    Err(Error::Usage(format!("{}: {why}", folder.path().display())))
+}
+
+/// Aside, then renamed: a fetch that is interrupted leaves the journal that was there.
+async fn replace_journal(folder: &RunFolder, entries: &[Entry]) -> Result<(), Error> {
+    let aside = folder.join("journal.redb.new");
+    let refused = |source| FolderError::File { path: aside.clone(), source };
+    match std::fs::remove_file(&aside) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            return Err(refused(error).into());
+        }
+        _ => {}
+    }
+    let (journal, _) = Journal::open(&aside, THIS_NODE).await?;
+    for batch in journal_of(entries, THIS_NODE).chunks(BATCH) {
+        journal.append(batch.to_vec()).await?;
+    }
+    journal.close().await?;
+    Ok(std::fs::rename(&aside, folder.journal()).map_err(refused)?)
+}
+
+fn leave_results(
+    folder: RunFolder,
+    lock: &Lock,
+    registry: &Registry,
+    extent: Extent,
+    warn: impl Fn(&str),
+) -> Result<(), Error> {
+    let recorded = Recorded::read_locked(folder, lock)?;
+    let (folder, study, facts) = (&recorded.folder, &recorded.study, recorded.facts()?);
+    let ended = matches!(study.phase, Phase::Ended(_));
+    write_tables(folder, study, &facts)?;
+    let best = study.best().map(|(_, best)| best.state);
+    if let Some(best) = best.filter(|_| !extent.computed) {
+        let blobs = BlobStore::open(&folder.blobs())?;
+        match blobs.is_whole(&best)? {
+            true => write_best(folder, study, &facts, best, &blobs)?,
+            false => warn("the best model is on no node; `wallaby fetch` trains it again"),
+        }
+    } else if best.is_some() {
+        let file = recorded.study_file(registry)?;
+        let blobs = Arc::new(BlobStore::open(&folder.blobs())?);
+        let bench = Arc::new(workbench(&study.creation, &file, &facts, blobs, registry)?);
+        let (trial, state) = recorded_best_state(&recorded, &bench, &warn)?;
+        if ended {
+            let model = BestModel { study, bench: &bench, trial, state };
+            model.keep_test(folder).unwrap_or_else(|error| warn(&error.to_string()));
+        }
+        write_best(folder, study, &facts, state, &bench.blobs)?;
+    }
+    write_report(folder, &recorded.entries, study, &facts)?;
+    if ended {
+        let mut about = folder.require()?;
+        about.ended = true;
+        folder.set_about(&about)?;
+    }
+    Ok(())
+}

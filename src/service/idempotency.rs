@@ -1,0 +1,110 @@
+//! Makes it safe to repeat a relative change, such as `extend --trials +16`, after an unknown outcome.
+//!
+//! The study journals a key with the change, and ignores a key that it has. If the caller supplies
+//! none, one is drawn and kept in a file until the outcome is known, where a repeat finds it.
+
+use super::handle::StudyHandle;
+use super::{Service, new_token};
+use crate::api::requests::StudyRef;
+use crate::api::responses::Ack;
+use crate::error::{Code, Error};
+use crate::run::recorded::Recorded;
+use std::fmt::Debug;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use wallaby_actors::private;
+use wallaby_core::ids::Digest;
+
+/// After this long, the same request counts as a new one.
+const EXPIRY: Duration = Duration::from_secs(24 * 3600);
+
+impl Service {
+    /// Calls `apply` with the study and the key to send, unless an earlier attempt has succeeded.
+    pub(super) fn once<T: From<Ack>>(
+        &self,
+        handle: &dyn StudyHandle,
+        study: &StudyRef,
+        request: &dyn Debug,
+        apply: impl FnOnce(Recorded, Option<Digest>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let recorded = handle.read()?;
+        let digest = |prefix: &str| Digest::of(format!("{prefix:?} {request:?}").as_bytes());
+        let (mut key, mut pending) = (self.idempotency_key.clone(), None);
+        if let (None, Some(scope)) = (&key, handle.retry_scope()) {
+            let name = digest(&format!("{scope} {:?}", self.caller.name())).to_string();
+            let fresh = new_token()?;
+            pending = self.pending_folder().and_then(|it| Pending::open(&it, &name, &fresh).ok());
+            key = Some(pending.as_ref().map_or(fresh, |it| it.key.clone()));
+        }
+        let journaled = key.as_deref().map(digest);
+        let outcome =
+            match journaled.is_some_and(|it| recorded.study.idempotency_keys.contains(&it)) {
+                true => Ok(Ack::of(
+                    study,
+                    format!("{study} already has this change, from an earlier attempt"),
+                )
+                .into()),
+                false => apply(recorded, journaled),
+            };
+        let is_unknown = outcome.as_ref().is_err_and(|it| it.code() == Code::OutcomeUnknown);
+        match (pending, key) {
+            // A repeat that fails says nothing about the first attempt.
+            (Some(pending), _) if outcome.is_ok() || pending.is_new && !is_unknown => {
+                pending.remove()
+            }
+            (None, Some(key)) if is_unknown && self.idempotency_key.is_none() => {
+                let hint = format!(" with the idempotency key {key} (--idempotency-key)");
+                let amend = |error: Error| Error::Relayed(error.failure().with_suffix(&hint));
+                return outcome.map_err(amend);
+            }
+            _ => {}
+        }
+        outcome
+    }
+
+    fn pending_folder(&self) -> Option<PathBuf> {
+        let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+        let state =
+            || variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")));
+        Some(self.node_folder.clone().or_else(|| Some(state()?.join("wallaby")))?.join("requests"))
+    }
+}
+
+/// The key of a request without a known outcome. Its file is locked while the request is in flight,
+/// so that an identical request at the same time counts separately.
+struct Pending {
+    path: PathBuf,
+    key: String,
+    is_new: bool,
+    _lock: File,
+}
+
+impl Pending {
+    fn open(folder: &Path, name: &str, fresh: &str) -> io::Result<Self> {
+        private::create_folder(folder)?;
+        for entry in fs::read_dir(folder)?.flatten() {
+            let age = entry.metadata().and_then(|it| it.modified()).map(|at| at.elapsed());
+            if matches!(age, Ok(Ok(age)) if age > EXPIRY) {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+        let path = folder.join(name);
+        let mut file = private::options().read(true).write(true).create(true).open(&path)?;
+        file.try_lock()?;
+        let mut key = String::new();
+        file.read_to_string(&mut key)?;
+        let is_new = key.is_empty();
+        if is_new {
+            key = fresh.to_owned();
+            file.write_all(key.as_bytes()).and_then(|()| file.sync_all())?;
+        }
+        Ok(Self { path, key, is_new, _lock: file })
+    }
+
+    fn remove(self) {
+        // Emptied too, for a process that has opened it and is about to lock it.
+        let _ = (self._lock.set_len(0), fs::remove_file(&self.path));
+    }
+}

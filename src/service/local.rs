@@ -1,0 +1,114 @@
+//! A study in a run folder, which another process may be running.
+
+use super::cache::{Snapshot, Version};
+use super::handle::{Change, Delivery, StudyHandle};
+use super::training::Runnable;
+use crate::error::Error;
+use crate::run::clean::{Extent, Plan, Stays};
+use crate::run::folder::{LOGS, RunFolder};
+use crate::run::orders::{self, Given};
+use crate::run::recorded::{Recorded, report_recovery};
+use crate::run::results::weights_digest;
+use std::fs::File;
+use std::io::Read;
+use std::time::Duration;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_core::cluster::label::{Label, LabelChange};
+use wallaby_core::engine::Event;
+use wallaby_core::ids::Digest;
+
+pub(super) const LOG_POLL: Duration = Duration::from_millis(250);
+
+pub(super) struct LocalStudy(pub(super) RunFolder);
+
+impl StudyHandle for LocalStudy {
+    fn read(&self) -> Result<Recorded, Error> {
+        Recorded::look(self.0.clone())
+    }
+
+    fn acquire(&self) -> Result<Recorded, Error> {
+        Recorded::read(self.0.clone()).inspect(|recorded| report_recovery(&recorded.recovery))
+    }
+
+    fn refresh(&self, cached: &mut Option<Snapshot>) -> Result<(), Error> {
+        let version = Version::of_run(&self.0);
+        if let Some(mut snapshot) = cached.take() {
+            let process = version.process().filter(|it| snapshot.version.process() == Some(it));
+            let new = process.and_then(|it| snapshot.tail.read(&self.0, it, snapshot.records));
+            if new.is_some() || snapshot.version.has_same_journal(&version) {
+                snapshot.extend(new.unwrap_or_default())?;
+                *cached = Some(snapshot);
+                return Ok(());
+            }
+        }
+        *cached = Some(Snapshot::new(self.read()?, version));
+        Ok(())
+    }
+
+    fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error> {
+        Ok(BlobStore::look(&self.0.blobs()).get(&digest).ok())
+    }
+
+    fn best_weights(&self, recorded: &Recorded) -> Result<Option<Digest>, Error> {
+        // While it runs, the file is that of its last pause.
+        Ok(recorded.in_use.is_none().then(|| weights_digest(&self.0)).flatten())
+    }
+
+    fn log(&self, trial: u32, follow: bool, out: &mut dyn FnMut(&str)) -> Result<bool, Error> {
+        self.0.require()?;
+        let path = self.0.join(LOGS).join(format!("trial-{trial}.txt"));
+        let Ok(mut file) = File::open(&path) else { return Ok(false) };
+        loop {
+            // Checked first, so that the last read sees everything.
+            let is_over = !follow || self.0.lock_to_read().is_ok();
+            let mut bytes = Vec::new();
+            file.read_to_end(&mut bytes).map_err(|source| Error::file(&path, source))?;
+            out(&String::from_utf8_lossy(&bytes));
+            if is_over {
+                return Ok(true);
+            }
+            std::thread::sleep(LOG_POLL);
+        }
+    }
+
+    fn send(&self, change: Change) -> Result<Delivery, Error> {
+        let folder = &self.0;
+        folder.require()?;
+        let idle = |lock| Delivery::Idle(Runnable::new(folder.clone(), lock));
+        let event = match change {
+            Change::Resume => return Ok(idle(folder.lock()?)),
+            Change::Pause => Event::PauseRequested,
+            Change::Cancel => Event::CancelRequested,
+            Change::Budget(budget, key) => Event::BudgetWanted(budget).once(key),
+            Change::Enqueue(config, key) => Event::ConfigWanted(config).once(key),
+            Change::Retry(trials) => Event::RetryWanted(trials),
+        };
+        match orders::give(folder, &event)? {
+            Given::Taken => Ok(Delivery::Applied),
+            _ if !event.wants_more() => {
+                orders::withdraw(folder, &event);
+                let path = folder.path().display();
+                Err(Error::Usage(format!("{path} is not running, expected a running study")))
+            }
+            Given::Idle(lock) => Ok(idle(lock)),
+            Given::Waits(process) => Ok(Delivery::Blocked(process)),
+        }
+    }
+
+    fn retry_scope(&self) -> Option<String> {
+        None
+    }
+
+    fn label(&self, change: LabelChange) -> Result<Label, Error> {
+        self.0.require()?;
+        Ok(self.0.change_label(change)?)
+    }
+
+    fn delete(&self) -> Result<(), Error> {
+        match Plan::new(self.0.clone(), Extent::AnyRun) {
+            Ok(plan) => plan.remove(),
+            Err(Stays::Unusable(error)) => Err(error),
+            Err(reason) => Err(Error::Usage(reason.to_string())),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Operations on models: the families and devices there are, and a study's weights, predictions and
+//! verification.
+
+use super::Service;
+use crate::api::requests::StudyRef;
+use crate::api::responses::{Device, Model, Parameter};
+use crate::api::roles::Operation;
+use crate::error::Error;
+use crate::format::nearest;
+use crate::format::text::{class_name, domain_text, numerics_text};
+use crate::run::best_state::recorded_state;
+use crate::run::launch::workbench;
+use crate::run::predict::{Answers, Input, predict, rows_for};
+use crate::run::verify::{Verdict, Verifier};
+use std::sync::Arc;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_core::ids::TrialId;
+use wallaby_data::ColumnRef;
+use wallaby_train::device::{DeviceError, DeviceKind, Devices, candidates};
+use wallaby_train::{Family, exported};
+
+/// How often a running trial may replace a checkpoint before it is read.
+const ATTEMPTS_MAX: usize = 10;
+
+/// A trial's checkpoint.
+pub(crate) struct Weights {
+    pub(crate) trial: u32,
+    pub(crate) state: Vec<u8>,
+}
+
+impl Weights {
+    /// The model file: safetensors, or JSON for trees.
+    pub(crate) fn export(&self) -> Result<Vec<u8>, Error> {
+        let failed =
+            |error| Error::Unexpected(format!("the state of trial {}: {error}", self.trial));
+        Ok(exported(&self.state).map_err(failed)?.bytes)
+    }
+}
+
+impl Service {
+    /// One model family, or all.
+    pub(crate) fn models(&self, family: Option<&str>) -> Result<Vec<Model>, Error> {
+        self.caller.authorize(Operation::ListModels)?;
+        let Some(name) = family else {
+            return Ok(self.registry.families().map(describe).collect());
+        };
+        self.registry.get(name).map(|family| vec![describe(family)]).ok_or_else(|| {
+            let names = self.registry.names();
+            let hint = nearest(name, names.iter().copied());
+            let hint = hint.map_or(String::new(), |near| format!("; did you mean {near:?}?"));
+            Error::Usage(format!("{name:?}: expected one of {}{hint}", names.join(", ")))
+        })
+    }
+
+    pub(crate) fn devices(&self) -> Result<Vec<Device>, Error> {
+        self.caller.authorize(Operation::ListDevices)?;
+        let best = Devices::open(None)?.kind();
+        let device = |kind: DeviceKind, name: String, problem: Option<DeviceError>| Device {
+            device: kind.to_string(),
+            name,
+            ready: problem.is_none(),
+            auto: kind == best && problem.is_none(),
+            problem: problem.map(|problem| problem.to_string()),
+        };
+        let of_kind = |kind| match candidates(kind) {
+            Ok(all) => all.into_iter().map(|it| device(kind, it.name, it.device.err())).collect(),
+            Err(problem) => vec![device(kind, "-".to_owned(), Some(problem))],
+        };
+        Ok(DeviceKind::ALL.into_iter().flat_map(of_kind).collect())
+    }
+
+    /// The checkpoint of a trial's best epoch, or its `last` one, if it is still stored.
+    pub(crate) fn stored_weights(
+        &self,
+        study: &StudyRef,
+        trial: u32,
+        last: bool,
+    ) -> Result<Weights, Error> {
+        let (handle, mut tried) = (self.open(Operation::DownloadWeights, study)?, Vec::new());
+        while tried.len() < ATTEMPTS_MAX {
+            let digest = self.view(Operation::DownloadWeights, study, |it| {
+                let trial = it.recorded.study.trial(TrialId(trial));
+                Ok(trial.and_then(|it| if last { it.last_state } else { Some(it.best?.state) }))
+            })?;
+            let Some(digest) = digest.filter(|digest| !tried.contains(digest)) else { break };
+            if let Some(state) = handle.blob(digest)? {
+                return Ok(Weights { trial, state });
+            }
+            tried.push(digest);
+        }
+        let hint = format!("`wallaby weights {study} {trial}` retrains it if it has a result");
+        Err(Error::Usage(format!("these weights of trial {trial} are not stored: {hint}")))
+    }
+
+    /// The checkpoint of a trial's best epoch, retrained if it is gone.
+    pub(crate) fn weights(&self, study: &StudyRef, trial: u32) -> Result<Weights, Error> {
+        let recorded = self.open(Operation::VerifyTrial, study)?.acquire()?;
+        let best = recorded.study.trial(TrialId(trial)).and_then(|trial| trial.best);
+        recorded.bring(best.map(|best| best.state).into_iter())?;
+        let (file, facts) = (recorded.study_file(&self.registry)?, recorded.facts()?);
+        let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
+        let bench = workbench(&recorded.study.creation, &file, &facts, blobs, &self.registry)?;
+        let bench = Arc::new(bench);
+        let state = recorded_state(&recorded, &bench, TrialId(trial), &*self.warnings)?;
+        Ok(Weights { trial, state: bench.blobs.get(&state)? })
+    }
+
+    /// The best model's predictions, beside the input columns named in `keep`.
+    pub(crate) fn predict(
+        &self,
+        study: &StudyRef,
+        mut input: Input,
+        keep: &[String],
+    ) -> Result<Answers, Error> {
+        let recorded = self.open(Operation::Predict, study)?.acquire()?;
+        input.source.confined_to = self.caller.confinement();
+        let keep: Vec<ColumnRef> = keep.iter().map(|name| ColumnRef::from(&**name)).collect();
+        predict(&recorded, &self.registry, &input, &keep, &*self.warnings)
+    }
+
+    /// The input as the best model sees it, as safetensors.
+    pub(crate) fn preprocess(&self, study: &StudyRef, mut input: Input) -> Result<Vec<u8>, Error> {
+        let recorded = self.open(Operation::Predict, study)?.acquire()?;
+        input.source.confined_to = self.caller.confinement();
+        rows_for(&recorded, &self.registry, &input, &*self.warnings)
+    }
+
+    /// Retrains one trial, or all of them and replays the search. `out` gets a line for each.
+    pub(crate) fn verify(
+        &self,
+        study: &StudyRef,
+        only: Option<u32>,
+        mut out: impl FnMut(String),
+    ) -> Result<(), Error> {
+        let recorded = self.open(Operation::VerifyTrial, study)?.acquire()?;
+        let verifier = Verifier::of_run(recorded, &self.registry)?;
+        let (own, study) = (verifier.own_class()?, verifier.study());
+        if study.numerics.iter().chain(&study.other_numerics).any(|class| *class != own) {
+            self.warn(&format!(
+                "this run was computed, at least in part, in another numerics class: {}\n\
+                 this machine has {}: each trial is checked up to the first unit of another class that differs here",
+                numerics_text(study),
+                class_name(own),
+            ));
+        }
+        let mut trials = verifier.trials();
+        match only {
+            Some(trial) if trials.contains(&TrialId(trial)) => trials = vec![TrialId(trial)],
+            Some(trial) => {
+                let last = trials.len().saturating_sub(1);
+                return Err(Error::Usage(format!("--trial {trial}: expected 0 to {last}")));
+            }
+            None if trials.is_empty() => out("no trial yet: nothing to verify".to_owned()),
+            None => {}
+        }
+        let (mut different, mut unchecked, count) = (0, 0, trials.len());
+        for trial in trials {
+            out(match verifier.verify(trial, own)? {
+                Verdict::Equal(units) => format!("{trial}: {units} units, every bit equal"),
+                Verdict::Different(what) => {
+                    different += 1;
+                    format!("{trial}: DIFFERENT, {what}")
+                }
+                Verdict::OtherClass(equal, unit, class) => {
+                    unchecked += 1;
+                    let class = class_name(class);
+                    format!(
+                        "{trial}: {equal} units equal; not checked from {unit} on, computed in {class}"
+                    )
+                }
+            });
+        }
+        if only.is_none() && study.began_in_format_1() {
+            out("decisions not checked: format 1 had other samplers and policies".to_owned());
+        } else if only.is_none() {
+            let differs = |what| Error::CheckFailed(format!("a replayed decision differs: {what}"));
+            let decisions = verifier.check_decisions().map_err(differs)?;
+            out(format!("{decisions} decisions, each follows from the results"));
+        }
+        match (different, unchecked) {
+            (0, 0) => Ok(()),
+            (1.., _) => Err(Error::CheckFailed(format!("{different} of {count} trials differ"))),
+            _ => Err(Error::OtherNumerics(format!(
+                "{unchecked} of {count} trials cannot be checked to their end: they ran in another numerics class"
+            ))),
+        }
+    }
+}
+
+fn describe(family: &Arc<dyn Family>) -> Model {
+    let parameter = |it: wallaby_core::parameter::Parameter| Parameter {
+        name: it.name.to_owned(),
+        default: it.default.to_string(),
+        searched: it.search.as_ref().map_or(String::new(), domain_text),
+        meaning: it.help.trim_end_matches('.').to_owned(),
+    };
+    let parameters = family.parameters().into_iter().map(parameter).collect();
+    Model { family: family.name().to_owned(), about: family.about().to_owned(), parameters }
+}

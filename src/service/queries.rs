@@ -1,0 +1,235 @@
+//! Operations that only read studies.
+
+use super::Service;
+use crate::api::requests::{FiguresRequest, ListRequest, StudyRef, TrialsRequest};
+use crate::api::responses::{self, BestTrial, ListedBest, ListedStudy, TrialHash};
+use crate::api::roles::Operation;
+use crate::cluster::block_on;
+use crate::error::Error;
+use crate::format::filter::Filter;
+use crate::format::moment;
+use crate::format::sheet::Sheet;
+use crate::report::description::Description;
+use crate::report::html::{self, Content, View};
+use crate::report::ranking;
+use crate::run::overview::Overview;
+use crate::system::whole_file::write_out;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Serialize;
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
+use wallaby_actors::cluster::api_types::StudyInfo;
+use wallaby_core::ids::Moment;
+use wallaby_core::spec::Spec;
+use wallaby_core::trial::Trial;
+
+/// How many of the newest studies a server loads before they are requested.
+const PREFETCHED: usize = 3;
+
+/// A table of trials. Its columns depend on the study.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub(crate) struct Trials {
+    pub(crate) sheet: Sheet,
+    #[serde(skip)]
+    pub(crate) spec: Spec,
+}
+
+impl JsonSchema for Trials {
+    fn schema_name() -> Cow<'static, str> {
+        "Trials".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        ranking::trials_schema(generator)
+    }
+}
+
+impl Service {
+    /// Local runs, then cluster studies. Beside local runs, a cluster's error is returned with them.
+    pub(crate) fn list(
+        &self,
+        request: &ListRequest,
+    ) -> Result<(Vec<ListedStudy>, Option<Error>), Error> {
+        self.caller.authorize(Operation::ListStudies)?;
+        let runs = self.runs().map(|runs| self.overviews(runs, request.all)).transpose()?;
+        let mut all: Vec<_> = runs.iter().flatten().map(Overview::printed).collect();
+        match self.cluster.as_ref().map(|client| block_on(client.studies())).transpose() {
+            Ok(studies) => {
+                let studies = studies.into_iter().flatten();
+                all.extend(studies.filter(|it| request.all || !it.label.archived).map(listed));
+                Ok((all, None))
+            }
+            Err(error) if runs.is_some() => Ok((all, Some(error.into()))),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Loads the newest of these studies in the background: a reader of a list often opens one.
+    pub(crate) fn prefetch(&self, studies: &[ListedStudy]) {
+        let mut newest: Vec<&ListedStudy> = studies.iter().collect();
+        newest.sort_by(|a, b| b.began.cmp(&a.began));
+        let study = |it: &&ListedStudy| match it.cluster {
+            true => StudyRef::Cluster(it.run.clone()),
+            false => StudyRef::Local(it.run.clone().into()),
+        };
+        let missing =
+            newest.iter().take(PREFETCHED).map(study).filter(|it| !self.cache.contains(it));
+        let (missing, service) = (missing.collect::<Vec<_>>(), self.clone());
+        if !missing.is_empty() {
+            // An error recurs when the study is requested.
+            let load = move |study| drop(service.view(Operation::ShowStudy, &study, |_| Ok(())));
+            std::thread::spawn(move || missing.into_iter().for_each(load));
+        }
+    }
+
+    pub(crate) fn show(&self, study: &StudyRef) -> Result<responses::Study, Error> {
+        self.view(Operation::ShowStudy, study, |it| Ok(Description::of(&it.recorded)?.printed()))
+    }
+
+    /// [`Service::show`] for people.
+    pub(crate) fn summary(&self, study: &StudyRef) -> Result<String, Error> {
+        self.view(Operation::ShowStudy, study, |it| Ok(Description::of(&it.recorded)?.text()))
+    }
+
+    pub(crate) fn trials(
+        &self,
+        study: &StudyRef,
+        request: &TrialsRequest,
+    ) -> Result<Trials, Error> {
+        let Trials { mut sheet, spec } = self.view(Operation::ListTrials, study, |it| {
+            let (study, facts) = (&it.recorded.study, it.recorded.facts()?);
+            let rows = if request.pareto { ranking::front } else { ranking::trials };
+            let sheet = rows(study, &facts.metrics(study));
+            Ok(Trials { sheet, spec: study.creation.spec.clone() })
+        })?;
+        let parse = |text: &String| {
+            Filter::parse(text, &sheet)
+                .map_err(|why| Error::Usage(format!("--where '{text}': {why}")))
+        };
+        let filters: Vec<Filter> = request.filters.iter().map(parse).collect::<Result<_, _>>()?;
+        let all = sheet.rows.len();
+        sheet.rows.retain(|row| filters.iter().all(|filter| filter.accepts(row)));
+        if sheet.rows.is_empty() && !filters.is_empty() {
+            self.warn(&format!("--where: 0 of {all} trials match"));
+        }
+        if let Some(name) = &request.sort {
+            let column = sheet.require(name).map_err(|e| Error::Usage(format!("--sort: {e}")))?;
+            sheet.sort(column, request.descending);
+        }
+        Ok(Trials { sheet, spec })
+    }
+
+    pub(crate) fn best(&self, study: &StudyRef) -> Result<BestTrial, Error> {
+        let handle = self.open(Operation::ShowBest, study)?;
+        self.view(Operation::ShowBest, study, |it| {
+            let best = it.recorded.best_trial(handle.best_weights(&it.recorded)?);
+            best.ok_or_else(|| Error::NoResult {
+                run: study.to_string().into(),
+                why: String::new(),
+            })
+        })
+    }
+
+    pub(crate) fn hashes(&self, study: &StudyRef) -> Result<Vec<TrialHash>, Error> {
+        let hash = |trial: &Trial| {
+            let state = trial.last_state.map(|state| state.to_string());
+            TrialHash { trial: trial.id.0, epochs: trial.results.len(), state }
+        };
+        self.view(Operation::ListHashes, study, |it| {
+            Ok(it.recorded.study.trials.iter().map(hash).collect())
+        })
+    }
+
+    /// The data behind the plots; if `brief`, downsampled to what they can show.
+    pub(crate) fn figures(
+        &self,
+        study: &StudyRef,
+        request: &FiguresRequest,
+        brief: bool,
+    ) -> Result<Content, Error> {
+        let number = |text: &str| {
+            text.parse()
+                .map_err(|_| Error::Usage(format!("--trials {text}: expected a trial number")))
+        };
+        let trials = request.trials.iter().flat_map(|list| list.split(',')).map(number);
+        let window = request.time.as_deref().map(window).transpose()?;
+        let view = View { is_brief: brief, window, trials: trials.collect::<Result<_, _>>()? };
+        self.view(Operation::ShowFigures, study, |it| {
+            let recorded = &it.recorded;
+            Ok(html::content(
+                &recorded.study,
+                &it.past,
+                &recorded.facts()?,
+                recorded.label(),
+                &view,
+            ))
+        })
+    }
+
+    /// Writes the HTML report, by default into the run folder, and returns its path.
+    pub(crate) fn report(&self, study: &StudyRef, out: Option<&Path>) -> Result<PathBuf, Error> {
+        let handle = self.open(Operation::ShowFigures, study)?;
+        let recorded = match (out, study) {
+            (Some(_), _) => handle.read()?,
+            (None, StudyRef::Local(_)) => handle.acquire()?,
+            (None, StudyRef::Cluster(_)) => return Err(needs_out("FILE")),
+        };
+        let past = html::Past::of(&recorded.entries);
+        let page = html::html(&recorded.study, &past, &recorded.facts()?, recorded.label());
+        match out {
+            Some(path) => write_out(path, page.as_bytes())?,
+            None => recorded.folder.write(html::FILE, page.as_bytes())?,
+        }
+        Ok(out.map_or_else(|| recorded.folder.join(html::FILE), Path::to_owned))
+    }
+
+    /// Passes a trial's output to `out`; with `follow`, until the study ends.
+    pub(crate) fn log(
+        &self,
+        study: &StudyRef,
+        trial: u32,
+        follow: bool,
+        mut out: impl FnMut(&str),
+    ) -> Result<(), Error> {
+        match self.open(Operation::ReadLog, study)?.log(trial, follow, &mut out)? {
+            true => Ok(()),
+            false => Err(Error::Usage(format!(
+                "{study}: trial {trial} has printed nothing, or does not exist; only your own code produces output"
+            ))),
+        }
+    }
+}
+
+pub(super) fn needs_out(value: &str) -> Error {
+    Error::Usage(format!("expected --out {value} for a cluster study, which has no local folder"))
+}
+
+fn window(text: &str) -> Result<(u64, u64), Error> {
+    let ends = text.split_once('-').and_then(|(from, to)| from.parse().ok().zip(to.parse().ok()));
+    let invalid = || Error::Usage(format!("--time {text}: expected two numbers, as in 0-60000"));
+    ends.filter(|(from, to)| from <= to).ok_or_else(invalid)
+}
+
+fn listed(study: StudyInfo) -> ListedStudy {
+    let metric = study.metric;
+    ListedStudy {
+        run: study.name.clone(),
+        study: study.name,
+        cluster: true,
+        state: study.phase.word(),
+        process: None,
+        why: study.cause.or_else(|| Some(study.causes.first()?.words.clone())),
+        trials_ended: Some(study.trials_done),
+        trials: Some(study.trials_max),
+        done: Some(study.done),
+        seconds: Some(study.seconds),
+        best: study.best.map(|it| ListedBest { trial: it.trial, objective: it.objective, metric }),
+        curve: Some(study.curve),
+        label: study.label,
+        priority: Some(study.priority),
+        slots: Some(study.slots_in_use),
+        began: Some(moment::iso(Moment(study.created_at))),
+        last: None,
+    }
+}

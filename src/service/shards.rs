@@ -1,0 +1,184 @@
+//! Finds a study's shards on a cluster's nodes, which hash them where they are or download them from
+//! S3. Files that only the submitter has are uploaded like other data.
+
+use super::Service;
+use crate::api::roles::Operation;
+use crate::cluster::{Client, block_on};
+use crate::error::Error;
+use crate::format::text::listed;
+use crate::run::shards::{Hashed, LocalShards, Match, Matches, StudyShards, arrange, wrong};
+use crate::study_file::StudyFile;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::task::JoinSet;
+use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, ShardsAnswer, ShardsRequest};
+use wallaby_core::ids::Digest;
+use wallaby_data::shards::{Arranged, is_s3};
+
+/// A node, and a pattern.
+type Asked = (String, String);
+
+/// Of each pattern and name: the nodes that can read it, and whether each holds it already.
+type Readers = BTreeMap<(String, String), Vec<(String, bool)>>;
+
+impl Service {
+    /// `is_known`: the study exists, so a shard that is out of reach will be noticed as a change.
+    pub(super) fn find_shards(
+        &self,
+        file: &StudyFile,
+        is_known: bool,
+    ) -> Result<StudyShards, Error> {
+        let client = self.client(Operation::BeginStudy)?;
+        let (down, nodes): (Vec<NodeInfo>, _) =
+            block_on(client.nodes())?.into_iter().partition(|node| node.state == NodeState::Left);
+        let (mut local, mut readers) = (LocalShards::default(), Readers::new());
+        let (mut remarks, mut notes) = (Vec::new(), Vec::new());
+        let arranged = arrange(file, &mut remarks, |key, pattern| {
+            let failed = |why: String| wrong(file, key, format!("{pattern}: {why}"));
+            let requests =
+                nodes.iter().map(|node| ((node.name.clone(), pattern.to_owned()), Vec::new()));
+            let answers = ask(client, requests.collect()).map_err(failed)?;
+            let (mut sizes, mut matched): Matches = Default::default();
+            let is_allowed = answers.values().any(|answer| answer.allowed);
+            for ((node, _), answer) in answers {
+                matched.extend(answer.matched);
+                for shard in answer.shards {
+                    let others =
+                        readers.entry((pattern.to_owned(), shard.name.clone())).or_default();
+                    if sizes
+                        .insert(shard.name.clone(), shard.bytes)
+                        .is_some_and(|it| it != shard.bytes)
+                    {
+                        return Err(failed(differs(&shard.name, &others[0].0, &node)));
+                    }
+                    others.push((node.clone(), shard.digest.is_some()));
+                }
+            }
+            if is_s3(pattern) && is_allowed {
+                return Ok((sizes, matched));
+            }
+            if !sizes.is_empty()
+                && !down.is_empty()
+                && !is_known
+                && pattern.contains(['*', '?', '[']) | !pattern.contains('{')
+            {
+                return Err(failed(format!(
+                    "{} may have more shards, and is down; start it, remove it with `wallaby members \
+                     remove`, or name all shards with braces, such as train-{{000..127}}.tar",
+                    listed(down.iter().map(|node| &node.name))
+                )));
+            }
+            let (own, own_matched) = match local.list(pattern) {
+                Err(_) if !sizes.is_empty() => Matches::default(),
+                own => own.map_err(failed)?,
+            };
+            let uploads: Vec<&String> =
+                own.keys().filter(|name| !sizes.contains_key(*name)).collect();
+            if !uploads.is_empty() && (is_s3(pattern) || !sizes.is_empty()) {
+                notes.push(format!(
+                    "no node has these under node.data_roots, so they are uploaded from here: {}",
+                    listed(uploads)
+                ));
+            }
+            for (name, bytes) in own {
+                if *sizes.entry(name.clone()).or_insert(bytes) != bytes {
+                    return Err(failed(differs(&name, "this machine", "the nodes")));
+                }
+            }
+            Ok((sizes, &matched | &own_matched))
+        })?;
+        remarks.extend(notes);
+        let answers = ask(client, assign(&arranged, &readers, &nodes))
+            .map_err(|why| wrong(file, "path", why))?;
+        let mut digests: BTreeMap<(&str, &str), (&str, Digest)> = BTreeMap::new();
+        for ((node, pattern), answer) in &answers {
+            for shard in &answer.shards {
+                let Some(digest) = shard.digest.as_deref().and_then(Digest::from_hex) else {
+                    continue;
+                };
+                let (first, known) =
+                    *digests.entry((pattern, &shard.name)).or_insert((node, digest));
+                if known != digest {
+                    return Err(wrong(file, "path", differs(&shard.name, first, node)));
+                }
+            }
+        }
+        let shards =
+            arranged.try_map(|found| match digests.get(&(&*found.pattern, &*found.name)) {
+                Some((_, digest)) => {
+                    Ok(Hashed { found: found.clone(), digest: *digest, path: None })
+                }
+                None => local.hash(file, found),
+            })?;
+        let in_place = shards.partitions.iter().flatten().any(|shard| shard.path.is_none());
+        let stays_on_disk = in_place && !is_s3(&file.data.spec.source.path);
+        Ok(StudyShards::new(
+            shards,
+            in_place,
+            file.data.replicas.or(stays_on_disk.then_some(1)),
+            remarks,
+        ))
+    }
+}
+
+fn differs(name: &str, one: &str, other: &str) -> String {
+    format!(
+        "shard {name} differs between {one} and {other}; remove the outdated copy, or give different shards different names"
+    )
+}
+
+/// What each node is to register. A file: every node that has it. An object: a node that holds it
+/// already, or else one whose share of the partitions is in proportion to its slots.
+fn assign(
+    arranged: &Arranged<Match>,
+    readers: &Readers,
+    nodes: &[NodeInfo],
+) -> BTreeMap<Asked, Vec<String>> {
+    let trains = |node: &&NodeInfo| node.programs.is_some() && node.state != NodeState::Draining;
+    let slots =
+        nodes.iter().filter(trains).flat_map(|it| std::iter::repeat_n(&it.name, it.slots as usize));
+    let slots: Vec<&String> = slots.collect();
+    let held_out = [&arranged.validation, &arranged.test];
+    let mut requests: BTreeMap<Asked, Vec<String>> = BTreeMap::new();
+    for (at, shards) in arranged.partitions.iter().chain(held_out).enumerate() {
+        for Match { pattern, name, .. } in shards {
+            let Some(all) = readers.get(&(pattern.clone(), name.clone())) else { continue };
+            let mut chosen: BTreeSet<&String> = all.iter().map(|(node, _)| node).collect();
+            if is_s3(pattern) {
+                let able: Vec<&String> =
+                    slots.iter().copied().filter(|it| chosen.contains(it)).collect();
+                let turn =
+                    able.get(at * able.len() / arranged.partitions.len() % able.len().max(1));
+                let holder = all.iter().find(|(_, holds)| *holds).map(|(node, _)| node);
+                chosen = [holder.or(turn.copied()).unwrap_or(&all[0].0)].into();
+            }
+            for node in chosen {
+                requests.entry((node.clone(), pattern.clone())).or_default().push(name.clone());
+            }
+        }
+    }
+    requests
+}
+
+/// All at once, until each node is done.
+fn ask(
+    client: &Arc<Client>,
+    requests: BTreeMap<Asked, Vec<String>>,
+) -> Result<BTreeMap<Asked, ShardsAnswer>, String> {
+    block_on(async {
+        let mut asking = JoinSet::new();
+        for (asked, register) in requests {
+            let (client, request) =
+                (Arc::clone(client), ShardsRequest { pattern: asked.1.clone(), register });
+            asking.spawn(async move {
+                client.shards(&asked.0, &request).await.map(|answer| (asked, answer))
+            });
+        }
+        asking
+            .join_all()
+            .await
+            .into_iter()
+            .map(|answer| answer.map_err(|error| error.to_string()))
+            .collect()
+    })
+}

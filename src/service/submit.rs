@@ -1,0 +1,193 @@
+//! Submits a study file to a cluster, after checking that its nodes can run it.
+
+use super::eligibility::{check_nodes, idle_slots, live_slots};
+use super::{Service, Submission, Upload};
+use crate::api::responses::Submitted;
+use crate::api::roles::Operation;
+use crate::cluster::{Client, ClusterError, block_on};
+use crate::error::Error;
+use crate::run::advice::doubts;
+use crate::run::code::resources;
+use crate::run::same_study::adopt;
+use crate::run::shards;
+use crate::run::too_large::too_large;
+use crate::study_file::StudyFile;
+use std::time::{Duration, Instant};
+use wallaby_actors::cluster::api_types::{NodeInfo, NodeState};
+use wallaby_core::record::Record;
+use wallaby_core::resources::{Capacity, Request};
+use wallaby_core::spec::PolicyKind;
+use wallaby_data::Tell;
+use wallaby_train::DeviceKind;
+
+/// For how long the nodes of a cluster that is being started may not answer yet.
+const STARTING: Duration = Duration::from_secs(3);
+
+/// Between two looks whether they do.
+const LOOK: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(crate) struct SubmitOptions {
+    /// Default: the name in the study file.
+    pub(crate) name: Option<String>,
+    pub(crate) priority: Option<u32>,
+    /// The cluster study whose data is reused.
+    pub(crate) data_of: Option<String>,
+}
+
+impl Service {
+    /// Idempotent. `tell` counts the rows that are read, and `progress` follows the upload.
+    pub(crate) fn submit(
+        &self,
+        file: StudyFile,
+        options: SubmitOptions,
+        tell: Tell,
+        progress: impl Fn(Upload),
+    ) -> Result<Submitted, Error> {
+        let client = self.client(Operation::BeginStudy)?;
+        // Before the data is read, which takes longer than noticing that there is no cluster.
+        let nodes = block_on(answers(client))?;
+        if let Some(program) = file.program.as_ref().filter(|_| self.caller.confinement().is_none())
+        {
+            look_for_programs(&nodes, &program.spec.resources, &*self.warnings)?;
+        }
+        let device = check_nodes(&file, &nodes, &*self.warnings)?;
+        let name = options.name.clone().unwrap_or_else(|| file.name.clone());
+        // Usually there is no such study. Any other error recurs below.
+        let stored = block_on(client.records(&name, 0, Duration::ZERO)).unwrap_or_default();
+        let is_population = matches!(file.search.policy, PolicyKind::Population { .. });
+        let is_new_kind =
+            file.program.as_ref().is_some_and(|it| is_population || !it.spec.keeps_slots);
+        if is_new_kind && stored.is_empty() && block_on(client.protocol())? < 3 {
+            let why =
+                "a class, a worker or a population of functions needs this release on every node";
+            return Err(Error::Usage(format!(
+                "{why}: finish the upgrade, or remove the old members"
+            )));
+        }
+        let find_shards = |file: &StudyFile| self.find_shards(file, !stored.is_empty());
+        let understood = self.analyse(file, options.data_of.as_deref(), tell, &find_shards)?;
+        let understood = understood.with_snapshot(&[&client.config().secret_file])?;
+        // Whatever device computes there, this much is in the node's memory.
+        if let Some(node) = smallest(&nodes)
+            && let Some(why) = too_large(&understood, node.memory, DeviceKind::Cuda, &self.registry)
+        {
+            return Err(Error::Unfit(format!("{}: {why}, or a node that has more", node.name)));
+        }
+        doubts(&understood).iter().for_each(|doubt| self.warn(doubt));
+        let mut prepared = understood.prepare(&std::env::temp_dir())?;
+        if let Some(device) = device {
+            prepared.creation.spec.scheduling.get_or_insert_default().device =
+                Some(device.to_string());
+        }
+        let (search, slots) = (&mut prepared.creation.spec.search, live_slots(&nodes));
+        search.fit_lag(slots);
+        if search.adaptation.is_some() && stored.is_empty() && block_on(client.protocol())? < 3 {
+            self.warn(
+                "until every node is upgraded, new studies get a fixed lag and the earlier sampler",
+            );
+            search.adaptation = None;
+        }
+        if let Some(Record::StudyCreated(then)) = stored.first().map(|it| &it.record)
+            && !adopt(&mut prepared, &stored, None)
+            && let Some(what) = shards::differences(&then.manifest, &prepared.creation.manifest)
+        {
+            return Err(Error::Unfit(format!(
+                "the shards differ from those that {name:?} started with ({what}); restore them, or \
+                 choose another name with --name"
+            )));
+        }
+        let sent = block_on(
+            Submission::new(prepared, options.name, options.priority).send(client, progress),
+        )?;
+        if sent.lacking != Some(0) {
+            let copies = sent.lacking.map_or("some".to_owned(), |copies| copies.to_string());
+            self.warn(&format!(
+                "{copies} replicas of its data are still missing: until they exist, the loss of one node \
+                 can pause it; `wallaby nodes` shows their free disk space"
+            ));
+        }
+        if sent.nodes_lacking > 0 {
+            self.warn(&format!(
+                "its data is on fewer nodes than `replicas`: until {} more join, the loss of a disk can \
+                 lose it",
+                sent.nodes_lacking
+            ));
+        }
+        if let Some(advice) =
+            block_on(client.study(&name)).ok().and_then(|it| idle_slots(&it, &nodes))
+        {
+            self.warn(&advice);
+        }
+        let (study, Upload { blobs, bytes, .. }) = (sent.study, sent.upload);
+        Ok(Submitted { study: study.name, id: study.id, blobs, bytes, data_lacking: sent.lacking })
+    }
+}
+
+/// The node with the least memory of those that run units: any trial may come to it.
+fn smallest(nodes: &[NodeInfo]) -> Option<&NodeInfo> {
+    let leaves = |node: &&NodeInfo| matches!(node.state, NodeState::Left | NodeState::Draining);
+    nodes
+        .iter()
+        .filter(|node| !leaves(node) && node.slots > 0 && node.memory > 0)
+        .min_by_key(|node| node.memory)
+}
+
+/// Refuses a study that no node can run, and tells who will not.
+fn look_for_programs(
+    nodes: &[NodeInfo],
+    request: &Request,
+    warn: &dyn Fn(&str),
+) -> Result<(), Error> {
+    let there = nodes.iter().filter(|node| node.state != NodeState::Left && node.slots > 0);
+    let (able, others): (Vec<_>, Vec<_>) = there.partition(|node| node.programs.is_some());
+    let Some(first) = able.first() else {
+        let why = "no node runs user code: set `node.python` on a node, or run this study locally with \
+                   `wallaby run`";
+        return Err(Error::Usage(why.to_owned()));
+    };
+    let capacities = able.iter().filter_map(|node| {
+        Some((
+            node.name.as_str(),
+            Capacity::new(node.gpus? as u32, node.cpus? as u32, node.memory, None),
+        ))
+    });
+    let capacities: Vec<_> = capacities.collect();
+    if capacities.is_empty() {
+        return Err(Error::Usage(
+            "the nodes run an older release, which cannot take code as a blob: upgrade them"
+                .to_owned(),
+        ));
+    }
+    resources::require(request, &capacities)?;
+    let names = |nodes: &[&NodeInfo]| {
+        nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
+    };
+    if !others.is_empty() {
+        let others = names(&others);
+        warn(&format!("{others} will not run this study: `node.python` is not set there"));
+    }
+    if let Some(other) = able.iter().find(|node| node.programs != first.programs) {
+        let told = |node: &NodeInfo| node.programs.clone().unwrap_or_default();
+        warn(&format!(
+            "results may differ from run to run: {} has {}, {} has {}",
+            first.name,
+            told(first),
+            other.name,
+            told(other)
+        ));
+    }
+    Ok(())
+}
+
+/// Waits a moment for a cluster that is just being started.
+async fn answers(client: &Client) -> Result<Vec<NodeInfo>, ClusterError> {
+    let began = Instant::now();
+    loop {
+        match client.nodes().await {
+            Err(error) if error.is_outage() && began.elapsed() < STARTING => {}
+            answered => return answered,
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}

@@ -1,0 +1,392 @@
+//! Runs a local study in this process, as a cluster of one node, until it ends or pauses.
+
+use crate::error::Error;
+use crate::report::files;
+use crate::report::idle_slots;
+use crate::report::observer::Observer;
+use crate::report::progress::{All, MetricsFile, Progress, Running, Surroundings};
+use crate::run::best_model::BestModel;
+use crate::run::best_state::best_state;
+use crate::run::code::resources;
+use crate::run::folder::{Lock, RunFolder, TENSORBOARD};
+use crate::run::launch::Prepared;
+use crate::run::open::OpenRun;
+use crate::run::recorded::{replay, report_recovery};
+use crate::run::tail::TailWriter;
+use crate::run::{orders, results};
+use crate::system::anew;
+use crate::system::signals::Signals;
+use crate::system::stderr::report;
+use crate::trackers::{Mlflow, PATIENCE, TensorBoard, mlflow_server, retell, tell_webhook};
+use std::ffi::OsString;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+use wallaby_actors::clock::Clock;
+use wallaby_actors::memory::Process;
+use wallaby_actors::node::{Node, NodeArgs, NodeError, Studies};
+use wallaby_actors::trainer::quiet_panics_of_trainers;
+use wallaby_core::cluster::StudyId;
+use wallaby_core::engine::Event;
+use wallaby_core::ids::Digest;
+use wallaby_core::record::Entry;
+use wallaby_core::study::{Phase, Study};
+use wallaby_train::{Registry, canary};
+
+/// How often the live view looks at what the slots run.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// A run folder that this process has locked in order to run its study.
+pub(crate) struct Runnable {
+    pub(crate) folder: RunFolder,
+    pub(super) lock: Lock,
+    /// The study file and its data, if the caller has stated them again.
+    pub(super) prepared: Option<Box<Prepared>>,
+    /// Default: from the study file.
+    pub(crate) slots: Option<u32>,
+}
+
+impl Runnable {
+    pub(super) fn new(folder: RunFolder, lock: Lock) -> Self {
+        Self { folder, lock, prepared: None, slots: None }
+    }
+}
+
+/// How a frontend shows a running study.
+pub(crate) trait View: Send + Sync {
+    /// Called before the first unit, with the budget. Not at all if there is nothing to do.
+    fn started(&self, run: &OpenRun, trials: u64, epochs: u32);
+
+    fn progress(&self, _: &Study, _slots: u32, _: Surroundings) -> Box<dyn Progress> {
+        Box::new(All(Vec::new()))
+    }
+
+    /// Runs `action`, which may print, without garbling the view.
+    fn aside(&self, action: &dyn Fn()) {
+        action();
+    }
+}
+
+/// Shows nothing, and calls this once the study has started.
+pub(super) struct Silent(pub(super) Box<dyn Fn() + Send + Sync>);
+
+impl View for Silent {
+    fn started(&self, _: &OpenRun, _: u64, _: u32) {
+        (self.0)();
+    }
+}
+
+/// Runs the study, leaves its results in the folder, and passes its final state to `conclude`.
+pub(crate) fn train<T>(
+    Runnable { folder, lock, prepared, slots }: Runnable,
+    registry: &Registry,
+    view: Arc<dyn View>,
+    conclude: impl FnOnce(&OpenRun, &Study) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime = runtime.map_err(|error| Error::Unexpected(error.to_string()))?;
+    let outcome = runtime.block_on(async {
+        let stated = prepared.as_ref().map(|it| it.file.run.clone());
+        let mut run = OpenRun::open(folder, lock, prepared.map(|it| *it), slots, registry).await?;
+        if let Some(stated) = stated {
+            // These may differ from those that it started with.
+            (run.file.run.tensorboard, run.file.run.webhook) = (stated.tensorboard, stated.webhook);
+        }
+        conclude(&run, &drive(&run, view).await?)
+    });
+    // Trainer threads of a failed node may still be computing.
+    runtime.shutdown_background();
+    outcome
+}
+
+/// If too many units hang, replaces this process by `wallaby resume FLAGS`. Otherwise returns `error`.
+pub(crate) fn restart_if_hung(error: Error, run: &Path, flags: &[&str]) -> Error {
+    let Error::Node(NodeError::WornOut) = error else { return error };
+    report(&error.to_string());
+    let arguments = ["resume"].iter().chain(flags).chain(&["--"]).map(OsString::from);
+    anew::start(arguments.chain([run.into()]))
+}
+
+async fn drive(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
+    if run.journal_lost {
+        let journal = run.folder.journal();
+        report(&format!("{} is missing: the study starts from scratch", journal.display()));
+    }
+    report_recovery(&run.recovery);
+    let (_process, last) = Process::begin(run.folder.path())
+        .map_err(|source| Error::file(run.folder.path(), source))?;
+    if let Some(last) = last.filter(|last| last.may_have_lacked_memory()) {
+        report(&last.to_string());
+    }
+    let study = run_to_rest(run, view).await;
+    run.site.machine.iter().for_each(|machine| machine.shut_down());
+    if let Some(address) = &run.file.run.webhook {
+        tell_webhook(address, &run.folder.path().display().to_string(), &study).unwrap_or_else(
+            |why| {
+                // The path of a webhook is its secret.
+                report(&format!("run.webhook failed: {}: {why}", wallaby_http::origin(address)));
+            },
+        );
+    }
+    // Also after a failure: a journal that is closed in order needs no mending.
+    let closed = run.journal.clone().close().await;
+    let study = study?;
+    closed?;
+    Ok(study)
+}
+
+/// Runs the study until it ends or pauses, and leaves its results in the folder.
+async fn run_to_rest(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
+    let (mut study, mut mlflow) = (run.study.clone(), None);
+    let pending = orders::waiting(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
+    if !matches!(study.phase, Phase::Ended(_)) || !pending.is_empty() {
+        run.site.require_resources(&run.file)?;
+        let mut about = run.folder.require()?;
+        if std::mem::take(&mut about.ended) {
+            run.folder.set_about(&about)?;
+        }
+        let slots = run.site.slots;
+        let numerics = canary(run.site.devices.first());
+        let numerics = numerics.map_err(|error| Error::Unexpected(error.to_string()))?;
+        announce(run, numerics, &*view);
+        let entries = run.entries().await?;
+        let (mut listeners, told) = listeners(run, &entries)?;
+        // The first record, the creation, is never passed to listeners.
+        listeners.push(Box::new(TailWriter::new(&run.folder, run.recorded.max(1) as u64)));
+        mlflow = told;
+        study = follow(run, slots, numerics, view, listeners).await?;
+    }
+    leave_results(run, &study).await?;
+    if let Some(mlflow) = mlflow {
+        let told = mlflow.finish(&study, &run.folder, Clock::start().now().0, PATIENCE);
+        let warnings = told.unwrap_or_else(|error| {
+            let path = run.folder.path().display();
+            vec![format!("{error}; `wallaby export {path} --format mlflow` logs what is missing")]
+        });
+        warnings.iter().for_each(|warning| report(warning));
+    }
+    Ok(study)
+}
+
+/// Whoever hears of a study as it goes on.
+type Listeners = Vec<Box<dyn Progress>>;
+
+/// Files and other tools that hear of the study as it goes on.
+fn listeners(run: &OpenRun, entries: &[Entry]) -> Result<(Listeners, Option<Mlflow>), Error> {
+    let (study, folder) = (&run.study, &run.folder);
+    let metrics = run.facts.metrics(study);
+    let mut all: Listeners = vec![Box::new(MetricsFile::open(folder, study, &metrics)?)];
+    if run.file.run.tensorboard {
+        let board = TensorBoard::open(&folder.join(TENSORBOARD), study, entries, &metrics)?;
+        all.push(Box::new(board));
+    }
+    let name = folder.path().file_name().unwrap_or_default().to_string_lossy();
+    let mlflow = mlflow_server().map(|server| Mlflow::start(&server, &name, study));
+    if let Some(mlflow) = &mlflow {
+        let mut listener = mlflow.listener();
+        retell(entries, &mut listener)?;
+        all.push(Box::new(listener));
+    }
+    Ok((all, mlflow))
+}
+
+/// Writes the results; of a study that has ended all of them must be there.
+async fn leave_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
+    let ended = matches!(study.phase, Phase::Ended(_));
+    match write_results(run, study).await {
+        // What they lack may be what the study waits for; they are written again at its next rest.
+        Err(error) if !ended => report(&error.to_string()),
+        written => written?,
+    }
+    if ended {
+        let mut about = run.folder.require()?;
+        about.ended = true;
+        run.folder.set_about(&about)?;
+    }
+    Ok(())
+}
+
+async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
+    files::write_tables(&run.folder, study, &run.facts)?;
+    if let Some(state) = best_state(run, study, report).await? {
+        if let (Phase::Ended(_), Some((trial, _))) = (&study.phase, study.best()) {
+            let bench = run.workbench()?;
+            let model = BestModel { study, bench: &bench, trial, state };
+            model.keep_test(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
+        }
+        results::write_best(&run.folder, study, &run.facts, state, &run.blobs)?;
+    }
+    let entries = run.entries().await?;
+    files::write_report(&run.folder, &entries, study, &run.facts)
+}
+
+/// Runs a node and watches it to its end; gives back the study as it then is.
+async fn follow(
+    run: &OpenRun,
+    slots: u32,
+    numerics: Digest,
+    view: Arc<dyn View>,
+    mut listeners: Listeners,
+) -> Result<Study, Error> {
+    quiet_panics_of_trainers();
+    // Before the node, so that none comes while nobody listens.
+    let signals = Signals::listen_for(run.site.machine.as_deref());
+    let signals = signals.map_err(|error| Error::Unexpected(format!("no signals: {error}")))?;
+    let mut node = Node::start(NodeArgs {
+        slots,
+        numerics,
+        journal: run.journal.clone(),
+        blobs: Arc::clone(&run.blobs),
+        running: run.folder.join("running"),
+        make_bench: run.make_bench(),
+        capacity: run.site.machine.as_ref().map(|machine| machine.capacity()),
+    })
+    .await?;
+    let studies = node.studies();
+    let watched = async {
+        let id = studies.submit(run.study.creation.clone()).await?;
+        studies.tell(id, Event::ResumeRequested).await?;
+        obey(&run.folder, &studies, id).await?;
+        let (enough, over) = oneshot::channel();
+        let obeying = tokio::spawn(obey_others(run.folder.clone(), studies.clone(), id, over));
+        let (pausing, paused) = watch::channel(false);
+        let task = pause_on_signals(signals, studies.clone(), id, pausing, Arc::clone(&view));
+        let pauser = tokio::spawn(task);
+        let around = surroundings(studies.clone(), paused);
+        listeners.push(view.progress(&run.study, slots, around));
+        let progress = Box::new(All(listeners));
+        let history = studies.history().clone();
+        let mut observer = Observer::new(history, run.study.clone(), run.recorded, progress);
+        let followed = observer.follow().await;
+        if let Err(error) = &followed {
+            view.aside(&|| report(&format!("{error}; the study pauses")));
+            studies.pause(id).await?;
+        }
+        pauser.abort();
+        // An order that is carried out is also removed: else the next process would obey it again.
+        drop(enough);
+        let _ = obeying.await;
+        Ok::<_, Error>(followed.is_ok().then(|| observer.into_study()))
+    };
+    let seen = tokio::select! {
+        seen = watched => seen?,
+        error = node.failed() => return Err(error.into()),
+    };
+    node.stop().await;
+    match seen {
+        Some(study) => Ok(study),
+        // What it saw last is not what the study has come to.
+        None => replay(&run.folder, &run.entries().await?),
+    }
+}
+
+/// Carries out the orders that others have left.
+async fn obey(folder: &RunFolder, studies: &Studies, study: StudyId) -> Result<(), NodeError> {
+    for order in orders::waiting(folder).into_iter().flatten() {
+        studies.tell(study, order.event.clone()).await?;
+        order.remove();
+    }
+    Ok(())
+}
+
+/// The same for those that come while the study runs, until it is over.
+async fn obey_others(
+    folder: RunFolder,
+    studies: Studies,
+    study: StudyId,
+    mut over: oneshot::Receiver<()>,
+) {
+    let mut reported = std::collections::BTreeSet::new();
+    // A node that has failed says so itself.
+    while obey(&folder, &studies, study).await.is_ok() {
+        let unreadable = orders::waiting(&folder).into_iter().filter_map(Result::err);
+        unreadable
+            .filter(|it| reported.insert(it.to_string()))
+            .for_each(|it| report(&it.to_string()));
+        tokio::select! {
+            () = tokio::time::sleep(orders::LOOK) => {}
+            _ = &mut over => return,
+        }
+    }
+}
+
+/// What is in no record: what the slots run, and whether a pause was asked for.
+fn surroundings(studies: Studies, paused: watch::Receiver<bool>) -> Surroundings {
+    let (running, seen) = watch::channel(Vec::new());
+    tokio::spawn(async move {
+        while let (false, Ok(units)) = (running.is_closed(), studies.running().await) {
+            let mut now: Vec<Running> = units
+                .into_iter()
+                .map(|(_, attempt, since)| Running {
+                    slot: attempt.slot,
+                    unit: attempt.unit,
+                    since,
+                })
+                .collect();
+            now.sort_by_key(|unit| unit.slot);
+            running.send_replace(now);
+            tokio::time::sleep(LOOK).await;
+        }
+    });
+    Surroundings::of_node(seen, paused)
+}
+
+/// The first signal pauses, the second leaves at once.
+async fn pause_on_signals(
+    mut signals: Signals,
+    studies: Studies,
+    study: StudyId,
+    pausing: watch::Sender<bool>,
+    view: Arc<dyn View>,
+) {
+    signals.next().await;
+    let words = "pausing after the running units; interrupt again to exit immediately";
+    view.aside(&|| report(words));
+    pausing.send_replace(true);
+    let leave = async {
+        signals.next().await;
+        view.aside(&|| std::process::exit(130));
+    };
+    // A node that has failed says so itself.
+    let _ = tokio::join!(studies.tell(study, Event::PauseRequested), leave);
+}
+
+/// Says what is about to happen.
+fn announce(run: &OpenRun, numerics: Digest, view: &dyn View) {
+    let (study, slots) = (&run.study, run.site.slots);
+    if study.numerics.last().is_some_and(|before| *before != numerics) {
+        report(&format!(
+            "the numerics class changes after unit {} (another CPU, device or release): the study \
+             resumes from its checkpoints, but will not be bit-identical to an uninterrupted run",
+            study.commits
+        ));
+    }
+    if let Some(share) =
+        run.site.machine.as_ref().and_then(|it| resources::default_share(&run.file, it))
+    {
+        report(&share);
+    }
+    let mut spec = study.creation.spec.clone();
+    for order in orders::waiting(&run.folder).into_iter().flatten() {
+        if let Event::BudgetWanted(budget) = *order.event.bare() {
+            spec.budget = budget;
+        }
+    }
+    let (trials, epochs) = (spec.trials_max(), spec.budget.epochs);
+    let ended = study.trials.iter().filter(|trial| trial.end.is_some()).count() as u64;
+    let limit =
+        study.lag_limit().map(|limit| spec.budget.lag.map_or(limit, |lag| lag.saturating_add(1)));
+    let path = run.folder.path().to_string_lossy();
+    if let Some(advice) = idle_slots::advice(limit, trials.saturating_sub(ended), slots, &path) {
+        report(&advice);
+    }
+    view.started(run, trials, epochs);
+}
+
+impl Progress for TailWriter {
+    fn entry(&mut self, _: &Study, entry: &Entry) {
+        self.append(entry);
+    }
+}

@@ -1,0 +1,13 @@
+//! Errors and warnings on standard error.
+
+/// Starts each line.
+pub(crate) const PREFIX: &str = "wallaby: ";
+
+/// Writes an error or a warning, each line with the program's name.
+pub(crate) fn report(text: &str) {
+    use std::io::Write;
+    let mut out = std::io::stderr().lock();
+    for line in text.lines() {
+        let _ = writeln!(out, "{PREFIX}{line}");
+    }
+}

@@ -1,0 +1,170 @@
+//! How each kind of result is sent, and how OpenAPI describes it.
+
+use crate::api::responses::Ack;
+use crate::error::Error;
+use crate::service::{Archive, Weights};
+use axum::Json;
+use axum::body::Body;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use schemars::{JsonSchema, SchemaGenerator};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::mem::ManuallyDrop;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::mpsc::{Sender, channel};
+use wallaby_actors::pieces::Pieces;
+
+pub(super) const JSON: &str = "application/json";
+pub(super) const BINARY: &str = "application/octet-stream";
+
+/// The header that says what an archive lacks.
+const REMARKS: &str = "remarks";
+
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// A download that stalls for this long is aborted.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What goes with a result.
+pub(super) struct Extras {
+    pub(super) warnings: Arc<Mutex<Vec<String>>>,
+    /// Held until the result is sent.
+    pub(super) permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Extras {
+    fn remarks(&self) -> String {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).join("\n")
+    }
+}
+
+pub(super) trait Reply: 'static {
+    /// OpenAPI's response object, without its description.
+    fn describe(types: &mut SchemaGenerator) -> Value;
+
+    fn into_response(self, extras: Extras) -> Result<Response, Error>;
+}
+
+pub(super) fn content(media_type: &str, schema: impl Into<Value>) -> Value {
+    json!({"content": {media_type: {"schema": schema.into()}}})
+}
+
+pub(super) fn binary() -> Value {
+    content(BINARY, json!({"type": "string", "format": "binary"}))
+}
+
+impl<T: Serialize + JsonSchema + 'static> Reply for Json<T> {
+    fn describe(types: &mut SchemaGenerator) -> Value {
+        content(JSON, types.subschema_for::<T>())
+    }
+
+    fn into_response(self, _: Extras) -> Result<Response, Error> {
+        Ok(IntoResponse::into_response(self))
+    }
+}
+
+impl Reply for String {
+    fn describe(_: &mut SchemaGenerator) -> Value {
+        content("text/plain", json!({"type": "string"}))
+    }
+
+    fn into_response(self, _: Extras) -> Result<Response, Error> {
+        Ok(IntoResponse::into_response(self))
+    }
+}
+
+impl Reply for Ack {
+    fn describe(types: &mut SchemaGenerator) -> Value {
+        Json::<Ack>::describe(types)
+    }
+
+    fn into_response(self, extras: Extras) -> Result<Response, Error> {
+        Reply::into_response(Json(Ack { remarks: extras.remarks(), ..self }), extras)
+    }
+}
+
+impl Reply for Weights {
+    fn describe(_: &mut SchemaGenerator) -> Value {
+        binary()
+    }
+
+    fn into_response(self, _: Extras) -> Result<Response, Error> {
+        let bytes = self.export()?;
+        let extension = if bytes.starts_with(b"{") { "json" } else { "safetensors" };
+        Ok((attachment(&format!("trial-{}.{extension}", self.trial)), bytes).into_response())
+    }
+}
+
+impl Reply for Archive {
+    fn describe(_: &mut SchemaGenerator) -> Value {
+        let header = json!({"description": "What the archive omits", "schema": {"type": "string"}});
+        let mut response = binary();
+        response["headers"][REMARKS] = header;
+        response
+    }
+
+    fn into_response(self, extras: Extras) -> Result<Response, Error> {
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let headers = attachment(&format!("{name}.tar"));
+        let remarks = extras.remarks().replace(|it| !matches!(it, ' '..='~'), " ");
+        let (sender, chunks) = channel(4);
+        let connection = Connection { sender: sender.clone(), runtime: Handle::current() };
+        std::thread::spawn(move || {
+            let sent = send(&self.path, connection);
+            drop((self, extras.permit));
+            if let Err(error) = sent {
+                // Aborts the response, so that the client does not take it for complete.
+                let _ = sender.blocking_send(Err(error));
+            }
+        });
+        let remarks = (!remarks.is_empty()).then_some([(REMARKS, remarks)]);
+        Ok((headers, remarks, Body::new(Pieces(chunks))).into_response())
+    }
+}
+
+fn attachment(name: &str) -> [(HeaderName, String); 2] {
+    let name = name.replace(|it: char| !it.is_ascii_alphanumeric() && !"-_.".contains(it), "_");
+    [
+        (CONTENT_TYPE, BINARY.to_owned()),
+        (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+    ]
+}
+
+/// A file as it is, or a folder as a tar archive.
+fn send(path: &Path, connection: Connection) -> io::Result<()> {
+    let mut out = BufWriter::with_capacity(CHUNK_BYTES, connection);
+    if path.is_dir() {
+        // Dropping it would write an end marker, even after an error.
+        let mut archive = ManuallyDrop::new(tar::Builder::new(&mut out));
+        archive.append_dir_all(path.file_name().unwrap_or_default(), path)?;
+        archive.finish()?;
+    } else {
+        io::copy(&mut File::open(path)?, &mut out)?;
+    }
+    out.flush()
+}
+
+struct Connection {
+    sender: Sender<io::Result<Bytes>>,
+    runtime: Handle,
+}
+
+impl Write for Connection {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = Ok(Bytes::copy_from_slice(bytes));
+        let sent = self.runtime.block_on(self.sender.send_timeout(chunk, STALL_TIMEOUT));
+        sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

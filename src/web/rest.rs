@@ -1,0 +1,212 @@
+//! Turns a typed call of the service into an HTTP route: authorise, deserialise, call, serialise.
+
+use super::Site;
+use super::openapi::Document;
+use super::problem::Problem;
+use super::reply::{Extras, Reply};
+use crate::api::requests::StudyRef;
+use crate::api::roles::Operation;
+use crate::error::Error;
+use crate::service::Service;
+use axum::body::{Bytes, to_bytes};
+use axum::extract::{Query, RawPathParams, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use axum::routing::{MethodFilter, get, on};
+use axum::{Extension, Json, Router};
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+
+const BODY_BYTES_MAX: usize = 64 << 20;
+
+/// How long an expensive request waits for others.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
+
+type Handler<P, Q, R> = fn(&Service, P, Q) -> Result<R, Error>;
+
+/// A handler without its types, so that the asynchronous part is compiled once.
+type Erased = Arc<dyn Fn(&Service, Parts, Extras) -> Result<Response, Problem> + Send + Sync>;
+
+/// A request that has not been deserialised.
+struct Parts {
+    path: Vec<String>,
+    uri: Uri,
+    body: Bytes,
+}
+
+/// The routes, and their description.
+pub(super) struct Api {
+    router: Router<Site>,
+    document: Document,
+}
+
+impl Api {
+    pub(super) fn new() -> Self {
+        Self { router: Router::new(), document: Document::new() }
+    }
+
+    /// `P` is read from the path, and `Q` from the query string.
+    pub(super) fn get<P: FromPath, Q: DeserializeOwned + JsonSchema + 'static, R: Reply>(
+        &mut self,
+        operation: Operation,
+        path: &str,
+        summary: &str,
+        handler: Handler<P, Q, R>,
+    ) {
+        self.document.add_get::<Q, R>(operation, path, summary);
+        let parse =
+            |parts: &Parts| Query::try_from_uri(&parts.uri).map(|it| it.0).map_err(rejected);
+        self.route(MethodFilter::GET, operation, path, erase(parse, handler));
+    }
+
+    /// `P` is read from the path, and `Q` from the JSON body.
+    pub(super) fn post<P: FromPath, Q: DeserializeOwned + JsonSchema + 'static, R: Reply>(
+        &mut self,
+        operation: Operation,
+        path: &str,
+        summary: &str,
+        handler: Handler<P, Q, R>,
+    ) {
+        self.document.add_post::<Q, R>(operation, path, summary);
+        let parse = |parts: &Parts| match parts.body.trim_ascii() {
+            [] => Json::from_bytes(b"{}").map(|it| it.0).map_err(rejected),
+            body @ [b'{', ..] => Json::from_bytes(body).map(|it| it.0).map_err(rejected),
+            _ => Err(invalid("the body: expected a JSON object")),
+        };
+        self.route(MethodFilter::POST, operation, path, erase(parse, handler));
+    }
+
+    fn route(&mut self, method: MethodFilter, operation: Operation, path: &str, handler: Erased) {
+        let handle = move |State(site), Extension(service), path: RawPathParams, request| {
+            let path = path.iter().map(|(_, value)| value.to_owned()).collect();
+            handle(operation, handler, site, service, path, request)
+        };
+        self.router = std::mem::take(&mut self.router).route(path, on(method, handle));
+    }
+
+    pub(super) fn into_router(self) -> Router<Site> {
+        let document = self.document.finish();
+        self.router.route("/openapi.json", get(|| async { Json(document) }))
+    }
+}
+
+fn erase<P: FromPath, Q: 'static, R: Reply>(
+    parse: fn(&Parts) -> Result<Q, Problem>,
+    handler: Handler<P, Q, R>,
+) -> Erased {
+    Arc::new(move |service, parts, extras| {
+        let reply = handler(service, P::from_path(service, &parts.path)?, parse(&parts)?)?;
+        Ok(reply.into_response(extras)?)
+    })
+}
+
+async fn handle(
+    operation: Operation,
+    handler: Erased,
+    site: Site,
+    service: Service,
+    path: Vec<String>,
+    request: Request,
+) -> Result<Response, Problem> {
+    // The service does so too. Here it spares reading the body of a request that is forbidden.
+    service.caller().authorize(operation)?;
+    let (head, body) = request.into_parts();
+    let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|_| {
+        let detail = format!("the body: expected at most {} MB", BODY_BYTES_MAX >> 20);
+        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
+    })?;
+    let key = head.headers.get(IDEMPOTENCY_KEY).filter(|key| !key.is_empty());
+    let key = key.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
+    let warnings = Arc::<Mutex<Vec<String>>>::default();
+    let sink = Arc::clone(&warnings);
+    let service = service.with_idempotency_key(key).with_warnings(move |warning| {
+        sink.lock().unwrap_or_else(PoisonError::into_inner).push(warning.to_owned());
+    });
+    let extras = Extras { warnings, permit: site.limits.acquire(operation).await? };
+    let call = move || handler(&service, Parts { path, uri: head.uri, body }, extras);
+    tokio::task::spawn_blocking(call).await.map_err(|it| Error::Unexpected(it.to_string()))?
+}
+
+fn invalid(detail: impl ToString) -> Problem {
+    Error::Usage(detail.to_string()).into()
+}
+
+/// Bounds the requests that start a process or hold much memory or disk.
+#[derive(Clone)]
+pub(super) struct Limits {
+    heavy: Arc<Semaphore>,
+    /// Separate, so that slow downloads do not block a backup.
+    archives: Arc<Semaphore>,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { heavy: Arc::new(Semaphore::new(8)), archives: Arc::new(Semaphore::new(4)) }
+    }
+}
+
+impl Limits {
+    async fn acquire(&self, operation: Operation) -> Result<Option<OwnedSemaphorePermit>, Problem> {
+        use Operation::*;
+        let permits = match operation {
+            ExportTables | FetchStudy => &self.archives,
+            CheckStudy | BeginStudy | ExtendStudy | TryConfiguration | RetryTrials | Predict
+            | VerifyTrial | DownloadWeights | ShowBest | ReadLog | BackUp => &self.heavy,
+            _ => return Ok(None),
+        };
+        match tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(permits).acquire_owned()).await {
+            Ok(Ok(permit)) => Ok(Some(permit)),
+            _ => {
+                let detail = "server busy: too many concurrent requests; retry later".to_owned();
+                Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))
+            }
+        }
+    }
+}
+
+/// The field and its problem, without the extractor's preamble.
+fn rejected(rejection: impl std::error::Error) -> Problem {
+    invalid(rejection.source().unwrap_or(&rejection))
+}
+
+/// The parameters in a route's path, in their order.
+pub(super) trait FromPath: Sized + 'static {
+    fn from_path(service: &Service, values: &[String]) -> Result<Self, Error>;
+}
+
+impl FromPath for () {
+    fn from_path(_: &Service, _: &[String]) -> Result<Self, Error> {
+        Ok(())
+    }
+}
+
+impl FromPath for String {
+    fn from_path(_: &Service, values: &[String]) -> Result<Self, Error> {
+        Ok(values[0].clone())
+    }
+}
+
+impl FromPath for u32 {
+    fn from_path(_: &Service, values: &[String]) -> Result<Self, Error> {
+        values[0]
+            .parse()
+            .map_err(|_| Error::NotFound(format!("{:?}: expected an integer", values[0])))
+    }
+}
+
+impl FromPath for StudyRef {
+    fn from_path(service: &Service, values: &[String]) -> Result<Self, Error> {
+        service.resolve(&values[0])
+    }
+}
+
+impl<A: FromPath, B: FromPath> FromPath for (A, B) {
+    fn from_path(service: &Service, values: &[String]) -> Result<Self, Error> {
+        Ok((A::from_path(service, values)?, B::from_path(service, &values[1..])?))
+    }
+}
