@@ -156,6 +156,7 @@ def wallaby(args, sampler):
     command = [args.wallaby, "bench", "search", "--json", "--sampler", sampler]
     command += ["--trials", str(args.trials), "--seeds", str(args.seeds)]
     command += ["--tables", str(args.tables)] if args.tables else []
+    command += ["--default-lag"] if args.default_lag else []
     command += [word for name in args.problem for word in ("--problem", name)]
     found = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
     return {about["problem"]: about for about in found if "problem" in about}
@@ -169,7 +170,7 @@ def show(problem, sampler, ours, regrets, millis):
         f"{problem:28}  {sampler:6}"
         f"  {regret['median']:8.2e} ({regret['q1']:.1e} to {regret['q3']:.1e}) {own:8.3f} ms"
         f"  {median:8.2e} ({low:.1e} to {high:.1e}) {millis:8.3f} ms"
-        f"  {millis / own:5.0f} x  {verdict}",
+        f"  {millis / own:5.0f} x  means {regret['mean']:.4f} {statistics.fmean(regrets):.4f}  {verdict}",
         flush=True,
     )
 
@@ -180,6 +181,7 @@ def arguments():
     parser.add_argument("--tables", type=pathlib.Path, help="a folder with tables of results")
     parser.add_argument("--problem", action="append", default=[], help="only this problem")
     parser.add_argument("--sampler", action="append", choices=list(SAMPLERS), default=[])
+    parser.add_argument("--default-lag", action="store_true", help="Wallaby with its default lag, not with 0")
     parser.add_argument("--trials", type=int, default=100)
     parser.add_argument("--seeds", type=int, default=20)
     return parser.parse_args()

@@ -65,11 +65,12 @@ def measure(name, threads, seconds, device):
     import torch
 
     torch.set_num_threads(threads)
+    torch.set_flush_denormal(True)
     torch.manual_seed(0)
     build, inputs, target, criterion = networks(torch)[name]
     inputs, target = [each.to(device) for each in inputs], target.to(device)
-    network = build().to(device)
-    optimizer = torch.optim.Adam(network.parameters(), lr=1e-3)
+    network = build().to(device, memory_format=torch.channels_last)
+    optimizer = torch.optim.Adam(network.parameters(), lr=1e-3, fused=True)
 
     def one_pass():
         for rows in torch.randperm(len(target), device=device).split(BATCH[name]):

@@ -149,7 +149,7 @@ fn what_the_best_model_is_made_again_from_is_not_removed_while_it_is_needed() {
     let best = record.blob(record.study.best().unwrap().1.state);
     crate::run_record::flip_byte(&best, 100);
     let told = sandbox.wallaby(&["clean", "run", "--yes"]).finish().expect(0);
-    assert!(told.out.contains("its best model is not whole"), "{}", told.out);
+    assert!(told.out.contains("its best model is missing or corrupt"), "{}", told.out);
     sandbox.wallaby(&["resume", "run"]).finish().expect(0);
     assert_eq!(clean(&sandbox, &["run", "--yes"])[0]["removed"], true);
 }

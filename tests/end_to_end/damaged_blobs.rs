@@ -68,7 +68,7 @@ fn a_partition_that_is_nowhere_pauses_the_study_until_its_source_is_back() {
     flip_byte(&record.partition(1), 200);
     fs::rename(sandbox.path("classes.csv"), sandbox.path("elsewhere.csv")).unwrap();
     let stopped = sandbox.wallaby(&["resume", "run"]).finish().expect(7);
-    let stopped = stopped.complains("no living node holds partition 1");
+    let stopped = stopped.complains("no live node holds partition 1");
     let stopped = stopped.complains("classes.csv is not the data that the study started with");
     stopped.complains("`wallaby resume run` resumes it");
     let pause = RunRecord::read(&sandbox.path("run")).records.pop();

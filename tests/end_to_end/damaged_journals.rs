@@ -27,7 +27,7 @@ fn a_torn_or_lengthened_tail_is_mended_and_said_so() {
     let expected = sandbox.undisturbed(&[]);
     for (run, change, words) in [
         ("torn", -100_i64, "100 bytes were missing at its end"),
-        ("long", 777, "777 bytes that do not belong to it were cut off its end"),
+        ("long", 777, "777 extraneous bytes were truncated from its end"),
     ] {
         // Early: the end of the file holds no record yet, which could not be mended.
         killed(&sandbox, run, 2);
@@ -72,7 +72,9 @@ fn a_changed_byte_anywhere_is_named_or_harmless() {
 fn a_journal_that_is_empty_or_something_else_is_named_and_left_alone() {
     let sandbox = Sandbox::new();
     sandbox.undisturbed(&[]);
-    for (text, words) in [("", "it is empty"), ("not a journal at all", "not those of a journal")] {
+    for (text, words) in
+        [("", "it is empty"), ("not a journal at all", "does not start with a journal header")]
+    {
         sandbox.write("undisturbed/journal.redb", text);
         for command in ["hashes", "resume", "best", "verify"] {
             let refused = sandbox.wallaby(&[command, "undisturbed"]).finish().expect(7);
@@ -89,7 +91,7 @@ fn a_journal_that_is_gone_is_told_and_the_study_starts_again_to_the_same_end() {
     killed(&sandbox, "run", 20);
     fs::remove_file(sandbox.path("run/journal.redb")).unwrap();
     let resumed = sandbox.wallaby(&["resume", "run"]).finish().expect(0);
-    resumed.complains("run/journal.redb is missing: the study starts from its beginning");
+    resumed.complains("run/journal.redb is missing: the study starts from scratch");
     assert_eq!(sandbox.hashes("run"), expected);
 }
 

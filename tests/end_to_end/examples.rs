@@ -23,7 +23,12 @@ fn every_example_runs_or_lacks_its_data_alone() {
             let missing = data.file_name().unwrap().to_str().unwrap();
             let told = told.expect(4);
             assert!(told.err.contains(missing), "{}", told.err);
-            assert_eq!(told.err.lines().count(), 1, "{}", told.err);
+            assert_eq!(
+                told.err.lines().filter(|line| !line.contains(" |")).count(),
+                1,
+                "{}",
+                told.err
+            );
         }
     }
     assert!(ran >= 2, "digits are in the repository");

@@ -55,7 +55,7 @@ fn a_configuration_that_somebody_knows_is_tried_next() {
 
     // Of a study that has had all its trials it is one more.
     let late = sandbox.wallaby(&["enqueue", "run", "learning_rate=0.125"]).finish().expect(0);
-    late.complains("`wallaby extend run --trials +1` adds one");
+    late.complains("`wallaby extend run --trials +1` runs this trial");
     sandbox.wallaby(&["extend", "run", "--trials", "+1"]).finish().expect(0);
     let study = RunRecord::read(&sandbox.path("run")).study;
     assert_eq!(study.trials[6].config["learning_rate"], Value::Float(0.125));

@@ -171,6 +171,7 @@ fn commit(unit: Unit, place: Place, millis: u64, step: u32) -> Commit {
             millis,
             program: None,
         },
+        numerics: None,
     }
 }
 

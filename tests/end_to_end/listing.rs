@@ -110,7 +110,7 @@ fn a_folder_without_runs_lists_none() {
     let sandbox = Sandbox::new();
     assert_eq!(json(&sandbox, &["list"]), Json::Array(Vec::new()));
     let none = sandbox.wallaby(&["list", "--dir", "nowhere"]).finish().expect(0);
-    assert_eq!(none.out, "no runs in nowhere; `wallaby run FILE` makes one\n");
+    assert_eq!(none.out, "no runs in nowhere; `wallaby run FILE` starts one\n");
     sandbox.wallaby(&["list", "--dir", "classes.csv"]).finish().complains("classes.csv");
 }
 
@@ -216,7 +216,7 @@ fn trials_are_sorted_and_chosen_by_their_columns() {
     chosen.sort_by(f64::total_cmp);
     assert_eq!(chosen, all[..3]);
     let none = sandbox.wallaby(&["trials", "run", "--where", "trial > 5"]).finish().expect(0);
-    none.complains("--where: 0 of 6 trials are like that");
+    none.complains("--where: 0 of 6 trials match");
 }
 
 #[test]

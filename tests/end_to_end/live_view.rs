@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use vt100::Parser;
 
-const ROWS: NonZero<u16> = NonZero::new(24).unwrap();
+const ROWS: NonZero<u16> = NonZero::new(26).unwrap();
 const COLUMNS: NonZero<u16> = NonZero::new(80).unwrap();
 
 /// `wallaby run study.toml --run RUN` on a terminal; notes its process in the file `pid`,
@@ -79,6 +79,8 @@ fn the_view_shows_slots_and_leaves_only_the_results() {
     assert!(screen.contains("\nrunning small in run: "), "{screen}");
     assert_eq!(screen.matches("\ntrial 3 failed; the study continues\n").count(), 1, "{screen}");
     assert!(screen.contains("\nresults in run: best/"), "{screen}");
+    let label = "\na selection score: the best of 15 on 39 validation rows, standard error 0.0";
+    assert!(screen.contains(label), "{screen}");
 }
 
 #[test]

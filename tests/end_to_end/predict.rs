@@ -88,9 +88,9 @@ fn columns_that_do_not_fit_are_named() {
         sandbox.write("new.csv", csv);
         sandbox.wallaby(&["predict", "run", "--data", "new.csv"]).finish().expect(4)
     };
-    refused("a,b,d\n1,2,3\n").complains("new.csv: no column c, expected every column that the");
+    refused("a,b,d\n1,2,3\n").complains("new.csv: no column c, expected every feature column");
     refused("a,b,c,d\n1,2,x,4\n").complains("new.csv:2 (\"x\")");
-    refused("a,b,c,d\n").complains("has columns and no row");
+    refused("a,b,c,d\n").complains("has columns but no rows");
     let missing = sandbox.wallaby(&["predict", "run", "--data", "no.csv"]).finish().expect(4);
     missing.complains("no.csv: no such file");
 }
@@ -137,7 +137,7 @@ fn answers_may_go_to_a_file() {
     let told = sandbox.wallaby(&arguments).finish().expect(0);
     assert_eq!(told.out, "");
     assert_eq!(sandbox.read("answers.csv"), predict(&sandbox, "run", "classes.csv"));
-    told.complains("200 rows answered in answers.csv");
+    told.complains("200 predictions written to answers.csv");
 }
 
 #[test]

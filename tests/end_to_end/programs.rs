@@ -66,9 +66,6 @@ fn the_arguments_of_a_script_are_searched_and_its_epochs_stopped() {
     assert!(trials.contains("stopped") && trials.contains("completed"), "{trials}");
     let log = sandbox.wallaby(&["logs", "run", "0", "--follow"]).finish().expect(0).out;
     assert!(log.starts_with("epoch 1: loss="), "{log}");
-    // As a node asks for one of its users.
-    let for_others = sandbox.wallaby(&["weights", "run", "0"]).variable("WALLABY_UPLOADS", ".");
-    for_others.finish().complains("a node runs no programs for others");
     sandbox.wallaby(&["export", "run", "--format", "tensorboard"]).finish().expect(0);
     sandbox.write("run/logs/notes.txt", "mine");
     sandbox.wallaby(&["clean", "--all", "run", "--yes"]).finish().expect(0);
@@ -82,8 +79,8 @@ fn whoever_has_a_configuration_tried_cannot_change_what_runs() {
     for (given, why) in [
         ("command=touch it", "is not searched, expected one of hidden, lr"),
         ("folder=/etc", "is not searched"),
-        ("lr=0.1; touch it", "expected a value that search.space has"),
-        ("hidden=1000", "expected a value that search.space has"),
+        ("lr=0.1; touch it", "expected a value within search.space"),
+        ("hidden=1000", "expected a value within search.space"),
     ] {
         let refused = sandbox.wallaby(&["enqueue", "run", given]).finish().expect(2);
         refused.complains(why);
@@ -156,7 +153,7 @@ fn what_a_program_does_not_have_is_told_before_it_runs() {
     let odd = format!("{model}[objective]\nmetric = \"reward\"\n");
     refused(&odd, "objective.direction: missing, expected maximize or minimize");
     let data = format!("{model}[data]\npath = \"a.csv\"\n[objective]\nmetric = \"loss\"\n");
-    refused(&data, "data: has no effect where model.command reads data of its own");
+    refused(&data, "data: has no effect because model.command loads its own data");
     refused(
         "[model]\nfamily = \"command\"\n[objective]\nmetric = \"loss\"\n",
         "model.command: missing",

@@ -49,7 +49,7 @@ fn path_and_target_are_enough_for_a_raw_table() {
         "numeric, with a missing indicator",
         "timestamp + year",
         "classification into 2 classes of bought",
-        "320 rows to train on, 80 to validate",
+        "320 training rows, 80 validation rows",
     ] {
         assert!(checked.out.contains(words), "{words} is not in\n{}", checked.out);
     }
@@ -102,7 +102,7 @@ fn the_same_rows_give_the_same_bits_in_any_format() {
 fn the_best_model_is_tested_once_on_rows_that_no_trial_saw() {
     let sandbox = sandbox();
     let run = sandbox.run("run", &[&QUICK[..], &["--set", "data.test=0.25"]].concat());
-    assert!(run.out.contains("100 to test the best model"), "{}", run.out);
+    assert!(run.out.contains("100 test rows"), "{}", run.out);
     let best: Json = serde_json::from_str(&sandbox.read("run/best/config.json")).unwrap();
     let tested = best["test"]["accuracy"].as_f64().unwrap();
     assert!(run.out.contains(&format!("{tested:.4} on the test rows")), "{}", run.out);

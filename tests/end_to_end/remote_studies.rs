@@ -103,7 +103,7 @@ fn the_weights_of_any_trial_come_back_to_the_same_bits() {
     // What is removed is trained again.
     dev.said(&["clean", "--yes"]);
     let lost = dev.wallaby(&["weights", "runs/mine", other, "--stored"]).finish().expect(2);
-    lost.complains(&format!("`wallaby weights runs/mine {other}` trains it again"));
+    lost.complains(&format!("`wallaby weights runs/mine {other}` retrains it"));
     for (run, file) in [("runs/mine", "here"), ("small", "there")] {
         dev.said(&["weights", run, other, "--out", file]);
     }

@@ -46,7 +46,7 @@ fn data_that_is_gone_is_not_taken_for_other_bits() {
     fs::rename(sandbox.path("classes.csv"), sandbox.path("elsewhere.csv")).unwrap();
     let failed = sandbox.wallaby(&["verify", "undisturbed"]).finish().expect(7);
     assert_eq!(failed.out, "");
-    failed.complains("cannot be done again").complains("classes.csv: no such file");
+    failed.complains("cannot be recomputed").complains("classes.csv: no such file");
     fs::rename(sandbox.path("elsewhere.csv"), sandbox.path("classes.csv")).unwrap();
     sandbox.wallaby(&["verify", "undisturbed"]).finish().expect(0);
 }

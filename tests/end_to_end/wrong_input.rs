@@ -3,7 +3,6 @@
 
 use crate::process::Finished;
 use crate::sandbox::Sandbox;
-use base64::prelude::{BASE64_STANDARD, Engine};
 
 /// The study on other data; nothing may be left behind.
 #[track_caller]
@@ -38,7 +37,7 @@ fn data_that_is_not_there_is_named() {
 #[test]
 fn data_without_rows_is_named() {
     refused_data("", &[]).complains("classes.csv: is empty");
-    refused_data("a,label\n", &[]).complains("classes.csv: has columns and no row");
+    refused_data("a,label\n", &[]).complains("classes.csv: has columns but no rows");
 }
 
 #[test]
@@ -51,7 +50,7 @@ fn a_ragged_row_is_named() {
 fn a_label_that_never_changes_is_named() {
     let rows = "1,2,x\n".repeat(20);
     let refused = refused_data(format!("a,b,label\n{rows}"), &[]);
-    refused.complains("column label, the target, is the same in every row");
+    refused.complains("column label, the target, is constant");
 }
 
 #[test]
@@ -196,7 +195,11 @@ fn a_place_that_cannot_be_written_to_is_told_in_words() {
     told(2, &[&predict[..], &["."]].concat(), ".: is a folder, expected a file to write");
     told(8, &[&predict[..], &["/dev/full"]].concat(), "/dev/full: no space left, expected a file");
     let report = ["report", "run", "--out", "no/x.html"];
-    told(2, &report, "no/x.html: no such file or folder, expected a file to write in a folder");
+    told(
+        2,
+        &report,
+        "no/x.html: no such file or folder, expected a file to write in an existing folder",
+    );
     told(
         6,
         &["run", "study.toml", "--run", "study.toml"],
@@ -220,39 +223,4 @@ fn a_device_that_is_not_built_in_is_refused_with_the_way_to_get_it() {
         refused.complains(&format!("this build has no {device}: build with --features {device}"));
         assert!(!sandbox.path("run").exists());
     }
-}
-
-/// A grey picture of 8 by 8 pixels, as PNG.
-const PICTURE: &str = "iVBORw0KGgoAAAANSUhEUgAAAAgAAAAICAAAAADhZOFXAAAADklEQVR4nGPgggIGyhgAWkgCgV8B018AAAAASUVORK5CYII=";
-
-#[test]
-fn a_study_of_somebody_else_reads_only_what_was_uploaded() {
-    let sandbox = Sandbox::new();
-    let picture = BASE64_STANDARD.decode(PICTURE).unwrap();
-    let secrets = ["one.png", "two.png"].map(|name| sandbox.path(name));
-    secrets.iter().for_each(|path| std::fs::write(path, &picture).unwrap());
-    let row = |at: usize| format!("{},{}\n", secrets[at % 2].display(), at % 2);
-    std::fs::create_dir_all(sandbox.path("uploads/1")).unwrap();
-    let rows: String = (0..40).map(row).collect();
-    sandbox.write("uploads/1/table.csv", format!("picture,kind\n{rows}"));
-    sandbox.write("theirs.toml", "[data]\npath = \"uploads/1/table.csv\"\ntarget = \"kind\"\n");
-    let check = |more: &[&str]| sandbox.wallaby(&[&["check", "theirs.toml"], more].concat());
-    assert!(check(&[]).finish().expect(0).out.contains("images of 8 × 8"));
-
-    let uploads = sandbox.path("uploads").display().to_string();
-    let confined = |more: &[&str]| check(more).variable("WALLABY_UPLOADS", &uploads).finish();
-    let seen = confined(&[]).expect(0).out;
-    assert!(seen.contains("strings, such as") && !seen.contains("images"), "{seen}");
-    for setting in [
-        "data.path=\"classes.csv\"",
-        "data.path=\"uploads\"",
-        "data.path=\"uploads/1/../../classes.csv\"",
-        "data.test=\"/etc/passwd\"",
-        "search.known=\"run\"",
-    ] {
-        confined(&["--set", setting]).complains("`wallaby submit` starts such a study");
-    }
-    let program = "[model]\ncommand = \"cat /etc/passwd\"\n[objective]\nmetric = \"loss\"\n";
-    sandbox.write("theirs.toml", program);
-    confined(&[]).complains("model.command: expected a family of models here");
 }

@@ -2,7 +2,10 @@
 
 use super::harness::{Cluster, Layout};
 use super::reference::Plot;
+use super::waiting::DEADLINE;
 use std::fs;
+use wallaby::wallaby_core::record::Record;
+use wallaby_actors::cluster::api_types::StudyPhase;
 
 /// The exit code of a folder that cannot be used.
 const FOLDER_UNUSABLE: i32 = 6;
@@ -31,10 +34,11 @@ fn a_backup_of_a_busy_cluster_becomes_another_cluster_that_ends_the_same() {
         cluster.await_units(plot.name, 15);
         cluster.said(&[&["backup", file], more].concat());
         let again = cluster.wallaby(&["backup", file]).finish().expect(2);
-        again.complains("is there already");
+        again.complains("already exists");
         drop(cluster);
 
-        let mut cluster = Layout { nodes: 2, ..Layout::voters(1, "") }.set_up();
+        let mut cluster = Layout { nodes: 2, ..Layout::voters(1, "delay:100") }.set_up();
+        cluster.sandbox.write("cluster.id", "00000000000000ab\n");
         let config = configuration("node1");
         let restore = ["restore", file, "--config", &config];
         let restored = cluster.sandbox.wallaby(&restore).finish().expect(0);
@@ -42,8 +46,11 @@ fn a_backup_of_a_busy_cluster_becomes_another_cluster_that_ends_the_same() {
         let restored = restored.complains("is not in the backup");
         assert_eq!(restored.err.contains("had not ended restart"), more.is_empty(), "{restored:?}");
         let again = cluster.sandbox.wallaby(&restore).finish().expect(FOLDER_UNUSABLE);
-        again.complains("expected an empty or a new folder");
+        again.complains("expected an empty or new folder");
         cluster.start_all();
+        cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
+        let entries = cluster.ask(|api, node| api.records(node, plot.name)).unwrap();
+        assert!(!entries.iter().any(|entry| matches!(entry.record, Record::StudyPaused { .. })));
         cluster.conclude(&plot);
     }
 }
@@ -69,7 +76,6 @@ fn a_damaged_backup_is_refused_and_leaves_no_node_behind() {
         assert!(!cluster.node("node1").data().join("node.json").exists());
     }
     cluster.sandbox.wallaby(&["restore", "whole.tar", "--config", &config]).finish().expect(0);
-    cluster.forget();
     cluster.start_all();
     cluster.conclude(&plot);
 }
@@ -83,7 +89,7 @@ fn a_cluster_that_has_a_leader_is_not_split_by_a_recovery() {
     let config = configuration(&away);
     let recover = ["recover", "--config", &config, "--lose-newest-records"];
     let refused = cluster.sandbox.wallaby(&recover).finish().expect(FOLDER_UNUSABLE);
-    refused.complains("nothing is lost");
+    refused.complains("no recovery is needed");
     cluster.start(&away);
     cluster.await_ready();
     assert_eq!(cluster.await_voters(&["node1", "node2", "node3"]).len(), 3);
@@ -109,7 +115,7 @@ fn the_last_voter_that_is_left_goes_on_alone_and_new_ones_join_it() {
     assert!(done.out.contains("node2 is the only voter now"), "{done:?}");
     // The others would not find their way to a second successor.
     let again = cluster.sandbox.wallaby(&accepted).finish().expect(FOLDER_UNUSABLE);
-    again.complains("is the only voter already: start it");
+    again.complains("is already the only voter: start it");
     cluster.start("node2");
     cluster.await_ready();
     ["node1", "node3"].iter().for_each(|name| cluster.start(name));

@@ -75,11 +75,11 @@ fn without_a_majority_a_command_says_that_its_outcome_is_not_known_and_status_wh
     let followers = cluster.followers();
     followers.iter().for_each(|name| cluster.kill(name));
     let told = cluster.wallaby(&["pause", plot.name]).finish().expect(17);
-    let told = told.complains("it is not known whether the cluster has taken this");
+    let told = told.complains("the outcome is unknown");
     let told = told.complains("`wallaby status steered`");
     assert_eq!(told.out, "", "nothing is claimed");
     let status = cluster.said(&["status", plot.name]);
-    assert!(status.contains("only 1 of 3 voters are there"), "{status}");
+    assert!(status.contains("only 1 of 3 voters are online"), "{status}");
     assert!(followers.iter().all(|name| status.contains(name)), "{status}");
     // Whether it was taken or not, to repeat it is harmless.
     cluster.start(&followers[0]);

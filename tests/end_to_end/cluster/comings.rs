@@ -1,6 +1,5 @@
 //! Nodes that come, leave in order, and come back without their disk.
 
-use super::evidence::Allowed;
 use super::harness::Layout;
 use super::measure::tell;
 use super::reference::Plot;
@@ -39,8 +38,7 @@ fn a_wiped_voter_joins_under_a_new_number_and_votes_again() {
         let same = back.id == new.id && back.boot > new.boot;
         holds(same && back.state == NodeState::Alive, || format!("{back:?}"))
     });
-    let allowed = Allowed { copies: Some(1), ..Allowed::default() };
-    cluster.conclude_allowing(&[&plot], &allowed);
+    cluster.conclude(&plot);
 }
 
 /// Three voters, and one more node that has no vote.

@@ -23,9 +23,9 @@ fn a_study_without_the_only_holder_of_a_partition_pauses_and_goes_on_when_it_is_
     let paused = cluster.await_phase(plot.name, StudyPhase::Paused, DEADLINE);
     tell("the study pauses", killed.elapsed());
     let cause = paused.cause.unwrap();
-    assert!(cause.starts_with("no living node holds partition"), "{cause}");
+    assert!(cause.starts_with("no live node holds partition"), "{cause}");
     let told = cluster.said(&["status", plot.name]);
-    assert!(told.contains("no living node holds partition"), "{told}");
+    assert!(told.contains("no live node holds partition"), "{told}");
     let back = Instant::now();
     cluster.start(&victim);
     cluster.await_units(plot.name, paused.units_done + 1);

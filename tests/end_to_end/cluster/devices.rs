@@ -24,7 +24,7 @@ fn a_node_with_a_card_does_no_unit_of_a_study_that_a_processor_began() {
     let arguments = ["submit".to_owned()].into_iter().chain(plot.arguments()).collect::<Vec<_>>();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let told = cluster.wallaby(&arguments).finish().expect(0).err;
-    assert!(told.contains("node2 will do no unit of this study"), "{told}");
+    assert!(told.contains("node2 will not run this study"), "{told}");
     cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
     let entries = cluster.ask(|api, node| api.records(node, plot.name)).unwrap();
     let nodes = entries.iter().filter_map(|entry| match &entry.record {

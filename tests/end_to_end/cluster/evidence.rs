@@ -60,7 +60,8 @@ impl Cluster {
     pub(crate) fn conclude_allowing(&mut self, plots: &[&Plot], allowed: &Allowed) -> Checked {
         let undisturbed: BTreeMap<String, Arc<Study>> =
             plots.iter().map(|plot| (plot.name.to_owned(), plot.undisturbed())).collect();
-        let gone = self.nodes().iter().filter(|node| !node.is_there()).count();
+        // Only the data of an unfinished study gets new replicas, and a study may end before that.
+        let gone = self.nodes().iter().filter(|node| !node.is_there()).count() + self.wiped;
         let expected = Expected {
             undisturbed: undisturbed.iter().map(|(name, s)| (name.clone(), &**s)).collect(),
             failing: allowed.failing.clone(),
@@ -143,7 +144,7 @@ fn journal_of(node: &Node) -> Option<Vec<Record>> {
 /// The terms in which a node said that it leads, in all of its lives.
 fn terms_of(node: &Node) -> Vec<(String, u64)> {
     let log = node.log();
-    let lines = log.lines().filter(|line| line.contains("this node leads term="));
+    let lines = log.lines().filter(|line| line.contains("this node is the leader term="));
     let term = |line: &str| line.rsplit_once("term=")?.1.trim().parse().ok();
     lines.filter_map(term).map(|term| (node.name.clone(), term)).collect()
 }

@@ -71,7 +71,7 @@ impl Layout {
         let nodes = addresses.iter().zip(1..).map(node).collect();
         let api = Api::new(&sandbox.path(SECRET));
         let (voters, replicas) = (self.voters, self.replicas as usize);
-        Cluster { nodes, voters, launch, api, sandbox, replicas, _permit: permit }
+        Cluster { nodes, voters, launch, api, sandbox, replicas, wiped: 0, _permit: permit }
     }
 
     /// With all nodes started, alive and led.
@@ -102,6 +102,8 @@ pub(crate) struct Cluster {
     pub(crate) api: Api,
     pub(crate) sandbox: Sandbox,
     pub(crate) replicas: usize,
+    /// How many disks were lost.
+    pub(crate) wiped: usize,
     _permit: Permit,
 }
 
@@ -181,9 +183,10 @@ impl Cluster {
 
     /// Removes everything that a node has stored; it must not run.
     #[track_caller]
-    pub(crate) fn wipe(&self, name: &str) {
+    pub(crate) fn wipe(&mut self, name: &str) {
         assert!(!self.node(name).is_there(), "{name} runs");
         fs::remove_dir_all(self.node(name).data()).unwrap();
+        self.wiped += 1;
     }
 
     /// Sets `WALLABY_FAULTS` of a node's next lives.
@@ -218,12 +221,6 @@ impl Cluster {
             });
             assert_eq!(status.code(), Some(0), "{name} ended with {}", ending(status));
         }
-    }
-
-    /// Lets clients forget which cluster it is: a new one comes in its place.
-    #[track_caller]
-    pub(crate) fn forget(&self) {
-        fs::remove_file(self.sandbox.path("cluster.id")).unwrap();
     }
 
     /// Gives all nodes a variable for their next lives.

@@ -155,8 +155,8 @@ fn authenticated_sessions_of_garbage_are_ended_and_seldom_spoken_of() {
         let count = |words: &str| said.lines().filter(|line| line.contains(words)).count();
         // Twice if it took longer than a minute.
         let few = 1..=2;
-        assert!(few.contains(&count("ended a connection for messages from 127.0.0.1")), "{said}");
-        assert!(few.contains(&count("a message that cannot be read")), "{said}");
+        assert!(few.contains(&count("closed an actor connection from 127.0.0.1")), "{said}");
+        assert!(few.contains(&count("received an undecodable message")), "{said}");
     }
     watched.iter().for_each(|node| node.grew_at_most(&cluster, 256 * MIB, 8));
     drop(insider);

@@ -1,6 +1,5 @@
 //! Who belongs to a cluster and who votes, whatever its nodes are told and whatever becomes of them.
 
-use super::evidence::Allowed;
 use super::harness::{Cluster, Layout};
 use super::reference::Plot;
 use super::waiting::{DEADLINE, await_some, holds};
@@ -90,11 +89,11 @@ fn a_cluster_grows_from_one_voter_to_five_and_shrinks_again_under_a_study() {
     cluster.submit(&plot, &[]);
     for target in ["3", "5", "3", "1"] {
         let said = cluster.said(&["members", "target", target]);
-        let expected = format!("{target} of {target} voters are there");
+        let expected = format!("{target} of {target} voters are online");
         assert!(said.contains(&expected), "{said}");
     }
     let said = cluster.wallaby(&["members", "target", "2"]).finish();
-    assert!(said.err.contains("2 nodes cannot vote, expected 1, 3, 5 or 7"), "{said:?}");
+    assert!(said.err.contains("cannot have 2 voters, expected 1, 3, 5 or 7"), "{said:?}");
     let checked = cluster.conclude(&plot);
     assert_eq!(checked.failures, 0, "{checked:?}");
 }
@@ -164,9 +163,8 @@ fn a_voter_with_an_old_disk_joins_as_a_new_one_and_takes_nothing_with_it() {
         holds(number(&after) != number(&before), || format!("{after:?}"))
     });
     let said = cluster.node(&victim).log();
-    assert!(said.contains("it is an old copy; this node joins as a new one"), "{said}");
-    // Of a study that has ended nobody copies the data anew.
-    cluster.conclude_allowing(&[&plot], &Allowed { copies: Some(1), ..Allowed::default() });
+    assert!(said.contains("it is a stale copy; this node joins as a new one"), "{said}");
+    cluster.conclude(&plot);
 }
 
 #[test]

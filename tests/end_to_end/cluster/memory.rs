@@ -84,8 +84,8 @@ fn a_study_with_a_model_that_no_node_can_hold_is_refused_with_both_sizes() {
     let large = ["submit", "study.toml", "--set", "model.hidden=[4096, 4096]"];
     let refused = cluster.wallaby(&large).finish().expect(3);
     let refused =
-        refused.complains("node1: trial 0 (learning_rate = 0.001) is too large: it takes");
-    refused.complains("expected at most 26 MB: a node of 68 MB has no more for units");
+        refused.complains("node1: trial 0 (learning_rate = 0.001) is too large: it needs");
+    refused.complains("expected at most 26 MB, the limit for units on a node with 68 MB");
     assert_eq!(cluster.said(&["status", "--json"]).trim(), "[]");
 }
 
@@ -101,11 +101,11 @@ fn a_node_that_was_killed_says_at_its_next_start_what_it_took() {
     cluster.start("node1");
     cluster.await_ready();
     let log = cluster.node("node1").log_of_this_life();
-    assert!(log.contains("the last process here did not end in order"), "{log}");
+    assert!(log.contains("the previous process on this node did not shut down cleanly"), "{log}");
     cluster.stop_all();
     assert!(!note.exists());
     cluster.start("node1");
     cluster.await_ready();
     let log = cluster.node("node1").log_of_this_life();
-    assert!(!log.contains("did not end in order"), "{log}");
+    assert!(!log.contains("did not shut down cleanly"), "{log}");
 }

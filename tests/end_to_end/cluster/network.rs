@@ -9,10 +9,10 @@ mod tools;
 use super::harness::{Cluster, Layout};
 use super::launch::Launch;
 use leftovers::Number;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, OnceLock};
 use tools::{ip, ip_inside, iptables, run};
 
@@ -27,8 +27,40 @@ const PORT: u16 = 7701;
 pub(crate) struct Network(Arc<Namespaces>);
 
 struct Namespaces {
+    /// The process that relays the frames of slow links.
+    relay: Option<Child>,
     number: Number,
     nodes: usize,
+}
+
+impl Drop for Namespaces {
+    fn drop(&mut self) {
+        // Waiting closes its standard input.
+        self.relay.iter_mut().for_each(|relay| drop(relay.wait()));
+    }
+}
+
+/// The path between any two nodes.
+#[derive(Clone, Copy)]
+pub(crate) struct Link {
+    pub(crate) round_trip_millis: u32,
+    pub(crate) mbit: u32,
+    pub(crate) loss: f64,
+}
+
+impl Link {
+    /// Each node has half of the path, between it and the bridge.
+    fn relay(self, bridge: &str, nodes: &[String]) -> Child {
+        let script = include_str!("network/slow_link.py");
+        let figures = [f64::from(self.round_trip_millis) / 4.0, self.mbit.into(), self.loss / 2.0];
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", bridge, "python3", "-c", script]);
+        command.args(figures.map(|figure| figure.to_string())).args(nodes);
+        let mut relay = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(relay.stdout.take().unwrap()).lines();
+        assert_eq!(lines.next().unwrap().unwrap(), "ready");
+        relay
+    }
 }
 
 impl Layout {
@@ -36,6 +68,12 @@ impl Layout {
     /// test is skipped.
     #[track_caller]
     pub(crate) fn start_apart(&self) -> Option<(Cluster, Network)> {
+        self.start_behind(None)
+    }
+
+    /// The same, with slow links between the nodes.
+    #[track_caller]
+    pub(crate) fn start_behind(&self, link: Option<Link>) -> Option<(Cluster, Network)> {
         if let Err(why) = can_be_made() {
             let required = std::env::var_os(REQUIRED).is_some();
             assert!(!required, "{REQUIRED} is set, and no network can be made: {why}");
@@ -46,7 +84,7 @@ impl Layout {
         }
         let mut network = None;
         let mut cluster = self.set_up_with(|| {
-            let made = Network::new(self.nodes);
+            let made = Network::new(self.nodes, link);
             network = Some(made.clone());
             Box::new(made)
         });
@@ -70,9 +108,9 @@ fn can_be_made() -> Result<(), String> {
 
 impl Network {
     /// For so many nodes.
-    fn new(nodes: usize) -> Self {
-        let namespaces = Namespaces { number: Number::claim(), nodes };
-        namespaces.make();
+    fn new(nodes: usize, link: Option<Link>) -> Self {
+        let mut namespaces = Namespaces { relay: None, number: Number::claim(), nodes };
+        namespaces.make(link);
         Self(Arc::new(namespaces))
     }
 
@@ -140,7 +178,7 @@ impl Namespaces {
     /// The bridge is in a namespace of its own too: what filters this machine has for its own
     /// bridges, as Docker's, must not see ours.
     #[track_caller]
-    fn make(&self) {
+    fn make(&mut self, link: Option<Link>) {
         let (outside, bridge) = (self.number.name(), self.space("bridge"));
         ip(&format!("netns add {bridge}"));
         ip_inside(&bridge, "link add bridge type bridge");
@@ -149,10 +187,17 @@ impl Namespaces {
         ip_inside(&bridge, "link set outside master bridge up");
         ip(&format!("addr add {}/24 dev {outside}", self.host(1)));
         ip(&format!("link set {outside} up"));
+        self.relay = link.map(|link| link.relay(&bridge, &self.names()));
         for (number, node) in self.names().iter().enumerate() {
             let (space, address) = (self.space(node), self.address(number).ip());
             ip(&format!("netns add {space}"));
-            ip_inside(&bridge, &format!("link add {node} type veth peer name eth0 netns {space}"));
+            ip_inside(
+                &bridge,
+                &match link {
+                    Some(_) => format!("link set {node}-far netns {space} name eth0"),
+                    None => format!("link add {node} type veth peer name eth0 netns {space}"),
+                },
+            );
             ip_inside(&bridge, &format!("link set {node} master bridge up"));
             ip_inside(&space, "link set lo up");
             ip_inside(&space, &format!("addr add {address}/24 dev eth0"));

@@ -42,6 +42,8 @@ impl Plot {
             set("budget.trials", self.trials.to_string()),
             set("budget.epochs", self.epochs.to_string()),
             set("data.partitions", self.partitions.to_string()),
+            // A backup attempt could hide the loss that a test waits for.
+            set("run.speculative", false.to_string()),
         ];
         [format!("{}.toml", self.name)].into_iter().chain(settings.into_iter().flatten()).collect()
     }

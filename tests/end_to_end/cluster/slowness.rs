@@ -47,7 +47,7 @@ fn a_node_ten_times_slower_than_the_others_does_little_and_holds_nobody_up() {
     cluster.set_faults("node3", "delay:800");
     cluster.start_all();
     let plot = Plot { epochs: 4, ..Plot::default() };
-    cluster.submit(&plot, &[]);
+    cluster.submit(&plot, &["--set", "run.speculative=true"]);
     let slow = NodeId(cluster.state_seen_by("node1", "node3").unwrap().id);
     cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
     let entries = cluster.ask(|api, node| api.records(node, plot.name)).unwrap();

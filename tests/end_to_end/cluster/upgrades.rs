@@ -20,7 +20,7 @@ fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
         cluster.kill(name);
         let (records, _) = read_journal(&cluster.node(name).data().join("journal.redb")).unwrap();
         assert!(records.iter().all(|(_, bytes)| bytes[0] == 2), "{name} got a record of format 3");
-        cluster.set_variable_of(name, PROTOCOLS, "1-2");
+        cluster.set_variable_of(name, PROTOCOLS, "1-3");
         cluster.start(name);
         cluster.await_ready();
     }
@@ -28,7 +28,7 @@ fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
         |range| cluster.wallaby(&["trials", plot.name]).variable(PROTOCOLS, range).finish();
     client("1-1").expect(0);
     client("2-3").expect(0);
-    client("3-4").expect(14).complains("protocol 1 to 2");
+    client("4-5").expect(14).complains("protocol 1 to 3");
     cluster.said(&["label", plot.name, "--note", "upgraded"]);
     let journal = cluster.node(&cluster.leader()).data().join("journal.redb");
     cluster.conclude(&plot);

@@ -51,7 +51,7 @@ fn files_and_execute_bits_travel_and_the_home_directory_outlives_a_study() {
     dev.wallaby(&["submit", "study.toml"])
         .finish()
         .expect(0)
-        .complains("stays behind (code.exclude): old.tmp");
+        .complains("excluded (code.exclude): old.tmp");
     submit_and_wait(&dev, "study", &[]).complains("1 trial failed");
     assert!(dev.said(&["status", "study"]).contains("1 × exit status: 1"));
     dev.said(&["retry", "study"]);

@@ -82,7 +82,8 @@ fn recorded(cluster: &Cluster, secret: &Secret) {
     let from = socket.local_addr().unwrap();
     for node in cluster.nodes() {
         await_some("the repeated datagrams are refused", DEADLINE, || {
-            let (said, words) = (node.log_of_this_life(), format!("from {from}: repeated or late"));
+            let (said, words) =
+                (node.log_of_this_life(), format!("from {from}: replayed, or delayed"));
             holds(said.contains(&words), || said)
         });
     }

@@ -89,7 +89,7 @@ pub(super) fn paths(wire: &Wire, node: SocketAddr) {
     refused(wire, node, &format!("GET /v1/blobs/{absent}"), b"", &[404]);
     let wrong = wire.ask(node, &format!("PUT /v1/blobs/{absent}"), b"something else");
     assert_eq!(wrong.status, 422, "{}", wrong.text);
-    for length in ["17179869185", "18446744073709551615"] {
+    for length in ["1099511627777", "18446744073709551615"] {
         let header = format!("content-length: {length}");
         let line = format!("PUT /v1/blobs/{absent}");
         let large = wire.ask_with(node, &line, &[&header], b"");
@@ -181,8 +181,14 @@ fn creation() -> Creation {
     let blob = |name: &str| Blob { digest: Digest::of(name.as_bytes()), rows: 1, bytes: 1 };
     let spec = Spec::new("nonsense", Space::default(), 1, 1);
     let (partitions, validation) = (vec![blob("partition")], blob("validation"));
-    let manifest =
-        Manifest { partitions, validation, test: None, problem: String::new(), code: None };
+    let manifest = Manifest {
+        partitions,
+        validation,
+        test: None,
+        problem: String::new(),
+        code: None,
+        shards: None,
+    };
     Creation {
         spec,
         manifest,

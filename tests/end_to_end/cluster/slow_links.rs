@@ -1,0 +1,104 @@
+//! Slow links and slow disks cost no leader, and no node is taken for dead.
+
+use super::harness::{Cluster, Layout};
+use super::measure::tell;
+use super::network::Link;
+use super::reference::Plot;
+use super::waiting::{DEADLINE, await_some, holds};
+use crate::file_faults::{SLOW_FSYNC, preloaded};
+use std::time::{Duration, Instant};
+use wallaby_actors::cluster::api_types::StudyPhase;
+
+const POOR: Link = Link { round_trip_millis: 200, mbit: 20, loss: 0.01 };
+
+/// Checkpoints of 1.2 MB, which take longer to copy than to train.
+const ENDLESS: [&str; 6] = [
+    "--set",
+    "run.speculative=true",
+    "--set",
+    "model.hidden=[1300]",
+    "--set",
+    "budget.epochs=1000",
+];
+
+impl Cluster {
+    fn count_events(&self, kind: &str) -> usize {
+        self.said(&["events", "--json"]).matches(&format!("\"{kind}\"")).count()
+    }
+}
+
+fn stays_stable(cluster: &Cluster, time: Duration) {
+    let (plot, began) = (Plot::default(), Instant::now());
+    cluster.submit(&plot, &ENDLESS);
+    let elections = cluster.count_events("leader-elected");
+    let units = cluster.await_units(plot.name, 6).units_done;
+    std::thread::sleep(time.saturating_sub(began.elapsed()));
+    cluster.await_units(plot.name, units + 1);
+    let events = cluster.said(&["events"]);
+    let found = ["leader-elected", "node-left"].map(|kind| cluster.count_events(kind));
+    assert_eq!((elections, found), (1, [1, 0]), "{events}");
+    tell(&cluster.said(&["status", plot.name]), began.elapsed());
+}
+
+fn on_a_poor_link(seconds: u64) {
+    let Some((cluster, _network)) = Layout::voters(3, "").start_behind(Some(POOR)) else { return };
+    stays_stable(&cluster, Duration::from_secs(seconds));
+}
+
+fn on_slow_disks(seconds: u64) {
+    let mut cluster = Layout::voters(3, "").set_up();
+    cluster.set_variable("LD_PRELOAD", &preloaded(&cluster.sandbox, SLOW_FSYNC));
+    // Nodes that have waited long for the last voter must still wait for their first log entries.
+    cluster.start("node1");
+    cluster.start("node2");
+    await_some("node2 has waited for node3", DEADLINE, || {
+        let log = cluster.node("node2").log();
+        holds(log.contains("waiting for other nodes"), || log.clone())
+    });
+    cluster.start("node3");
+    cluster.await_ready();
+    for node in cluster.nodes() {
+        assert!(!node.log().contains("never bootstrapped"), "{}", node.log());
+    }
+    stays_stable(&cluster, Duration::from_secs(seconds));
+}
+
+#[test]
+fn a_poor_link_that_checkpoints_fill_costs_no_leader() {
+    on_a_poor_link(30);
+}
+
+#[test]
+fn slow_disks_cost_no_leader() {
+    on_slow_disks(20);
+}
+
+#[test]
+#[ignore = "ten minutes"]
+fn a_poor_link_costs_no_leader_in_ten_minutes() {
+    on_a_poor_link(600);
+}
+
+#[test]
+#[ignore = "ten minutes"]
+fn slow_disks_cost_no_leader_in_ten_minutes() {
+    on_slow_disks(600);
+}
+
+#[test]
+#[ignore = "a measurement"]
+fn a_study_ends_the_same_at_any_round_trip() {
+    for round_trip_millis in [0, 60, 110, 200] {
+        let link = Link { round_trip_millis, mbit: 100, loss: 0.0 };
+        let Some((mut cluster, _network)) = Layout::voters(3, "delay:200").start_behind(Some(link))
+        else {
+            return;
+        };
+        let plot = Plot::default();
+        cluster.submit(&plot, &[]);
+        let study = cluster.await_phase(plot.name, StudyPhase::Ended, Duration::from_secs(180));
+        tell(&format!("a study at {round_trip_millis} ms"), Duration::from_secs_f64(study.seconds));
+        assert_eq!(cluster.count_events("leader-elected"), 1);
+        cluster.conclude(&plot);
+    }
+}
