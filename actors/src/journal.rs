@@ -125,16 +125,10 @@ impl Journal {
         Ok((Self { member: Arc::new(member), patience: PATIENCE }, recovery))
     }
 
+    /// A handle whose appends wait this long for a quorum.
     #[cfg(test)]
-    async fn join_patiently(
-        path: &Path,
-        node: NodeId,
-        transport: Arc<dyn Transport>,
-        patience: Duration,
-    ) -> Result<(Self, Recovery), JournalError> {
-        let (store, recovery) = open_file(path, node).await?;
-        let member = Member::among_others(&store, node, transport).await?;
-        Ok((Self { member: Arc::new(member), patience }, recovery))
+    fn with_patience(&self, patience: Duration) -> Self {
+        Self { member: Arc::clone(&self.member), patience }
     }
 
     /// Answers what another member asked by its [`Transport`].

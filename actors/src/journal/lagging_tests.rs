@@ -30,9 +30,7 @@ pub(super) async fn cut_logs(members: &Members, records: u64) {
 
 async fn append_large(members: &Members, numbers: std::ops::Range<u64>) {
     for number in numbers {
-        let (leader, term) = members.leader().await;
-        let appended = members.journal(leader).append_in(term, vec![large(number)]).await;
-        assert_eq!(appended.unwrap(), Seq(number));
+        members.append(number, large(number)).await;
     }
 }
 

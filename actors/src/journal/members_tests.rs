@@ -1,7 +1,7 @@
 //! Claims about a journal of several members: who leads, what is committed, what is not.
 
 use super::journal_tests::{entry, numbered};
-use super::test_members::{Members, PATIENCE_OF_TESTS, refused, within};
+use super::test_members::{Members, PATIENCE_OF_TESTS, SHORT_PATIENCE, refused, within};
 use super::*;
 use tokio::time::Instant;
 use wallaby_core::cluster::pace::LEASE_MILLIS_MIN;
@@ -30,10 +30,8 @@ async fn agree(members: &Members) {
 }
 
 async fn append(members: &Members, numbers: std::ops::Range<u64>) {
-    let (leader, term) = members.leader().await;
     for number in numbers {
-        let appended = members.journal(leader).append_in(term, vec![entry(number)]).await;
-        assert_eq!(appended.unwrap(), Seq(number));
+        members.append(number, entry(number)).await;
     }
 }
 
@@ -160,7 +158,7 @@ async fn a_minority_commits_nothing_and_what_it_tried_is_overwritten() {
     append(&members, 0..5).await;
     let (old, term) = members.leader().await;
     members.isolate(old);
-    let cut_off = members.journal(old);
+    let cut_off = members.journal(old).with_patience(SHORT_PATIENCE);
     let tried = cut_off.append_in(term, vec![entry(900), entry(901)]).await;
     assert!(matches!(refused(tried), JournalError::NoQuorum { .. }));
     let confirmed = cut_off.confirm_lead(Duration::from_millis(300)).await;
@@ -221,7 +219,8 @@ async fn a_leader_that_hears_nobody_commits_nothing_and_one_that_loses_much_goes
     for other in members.nodes.iter().filter(|other| **other != deaf) {
         members.cut(*other, deaf);
     }
-    let tried = members.journal(deaf).append_in(term, vec![entry(3)]).await;
+    let impatient = |node| members.journal(node).with_patience(SHORT_PATIENCE);
+    let tried = impatient(deaf).append_in(term, vec![entry(3)]).await;
     let refusal = refused(tried);
     assert!(matches!(refusal, JournalError::NoQuorum { .. }), "{refusal}");
     members.heal();
@@ -231,7 +230,7 @@ async fn a_leader_that_hears_nobody_commits_nothing_and_one_that_loses_much_goes
     for number in 4..24 {
         let appended = within(PATIENCE_OF_TESTS, "an entry is acknowledged", async || {
             let (leader, term) = members.leader().await;
-            match members.journal(leader).append_in(term, vec![entry(number)]).await {
+            match impatient(leader).append_in(term, vec![entry(number)]).await {
                 Ok(seq) => Some(seq),
                 Err(JournalError::NoQuorum { .. } | JournalError::Deposed { .. }) => None,
                 Err(error) => panic!("{error}"),
@@ -335,7 +334,7 @@ async fn a_leader_without_followers_closes_all_the_same() {
     append(&members, 0..1).await;
     let (leader, term) = members.leader().await;
     members.isolate(leader);
-    let journal = members.journal(leader);
+    let journal = members.journal(leader).with_patience(SHORT_PATIENCE);
     let stuck = tokio::spawn(async move { journal.append_in(term, vec![entry(1)]).await });
     let closed = tokio::time::timeout(PATIENCE_OF_TESTS, members.stop(leader));
     closed.await.expect("it closes");

@@ -1,7 +1,7 @@
 //! Random cuts, losses, restarts and appends by seed: whatever happens, what was acknowledged is
 //! on every member in the end, in its place, once.
 
-use super::test_members::{Members, PATIENCE_OF_TESTS, Random, within};
+use super::test_members::{Members, PATIENCE_OF_TESTS, Random, SHORT_PATIENCE, within};
 use super::*;
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -23,6 +23,7 @@ async fn append_as(node: NodeId, members: Arc<Members>, account: Arc<Account>) {
     while !account.over.load(Ordering::Relaxed) {
         tokio::time::sleep(Duration::from_millis(5)).await;
         let Some(journal) = members.running(node) else { continue };
+        let journal = journal.with_patience(SHORT_PATIENCE);
         let Ok(term) = journal.confirm_lead(Duration::from_millis(200)).await else { continue };
         while !account.over.load(Ordering::Relaxed) {
             number += 1;

@@ -12,8 +12,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// No condition that a test waits for may take longer.
 pub(super) const PATIENCE_OF_TESTS: Duration = Duration::from_secs(60);
-/// How long the members wait for more than half to agree.
-pub(super) const PATIENCE_OF_MEMBERS: Duration = Duration::from_secs(1);
+/// The wait for a quorum where a test expects none. It is shorter than the timeout of one lost
+/// call, so it must not be used for an append that has to succeed.
+pub(super) const SHORT_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) type Entries = Vec<Record>;
 
@@ -142,9 +143,8 @@ impl Members {
     pub(super) async fn start(&self, node: NodeId) -> Recovery {
         let end = End { links: Arc::clone(&self.links), node };
         let path = self.path(node);
-        let joined = Journal::join_patiently(&path, node, Arc::new(end), PATIENCE_OF_MEMBERS);
-        let (journal, recovery) = joined.await.unwrap();
-        self.links.members.lock().unwrap().insert(node, journal);
+        let (journal, recovery) = Journal::join(&path, node, Arc::new(end), 0).await.unwrap();
+        self.links.members.lock().unwrap().insert(node, journal.with_patience(PATIENCE_OF_TESTS));
         recovery
     }
 
@@ -211,6 +211,26 @@ impl Members {
 
     pub(super) async fn leader(&self) -> (NodeId, Term) {
         self.leader_but(&[]).await
+    }
+
+    /// Commits `entry` as record `number`, across a change of leader.
+    pub(super) async fn append(&self, number: u64, entry: Vec<u8>) {
+        within(PATIENCE_OF_TESTS, "a leader commits the entry", async || {
+            let (leader, term) = self.leader().await;
+            let journal = self.journal(leader);
+            // A deposed leader's entry is either committed by now, or never.
+            if journal.read(Seq(number)).await.unwrap() == [(Seq(number), entry.clone())] {
+                return Some(());
+            }
+            match journal.append_in(term, vec![entry.clone()]).await {
+                Err(JournalError::Deposed { .. }) => None,
+                appended => {
+                    assert_eq!(appended.unwrap(), Seq(number));
+                    Some(())
+                }
+            }
+        })
+        .await;
     }
 
     /// Waits until a member has this many records; returns them.
