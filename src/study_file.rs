@@ -6,12 +6,14 @@
 //!
 //! The keys, with what each is for, are [`SECTIONS`]; `docs/study-file.md` shows them to users.
 
+mod auto;
 pub(crate) mod budget_section;
 mod canonical;
 mod constraints;
 mod data_layout;
 mod data_section;
 mod domains;
+mod dynamic;
 mod excerpt;
 pub(crate) mod field;
 #[doc(hidden)]
@@ -25,6 +27,7 @@ mod model_section;
 pub(crate) mod node;
 mod objective_section;
 mod overrides;
+mod own_names;
 pub(crate) mod policy_section;
 mod program_sections;
 pub(crate) mod report;
@@ -54,10 +57,10 @@ use section::Section;
 use std::collections::BTreeSet;
 use std::path::Path;
 use wallaby_core::models::Models;
-use wallaby_core::program::KEEP;
+use wallaby_core::program::{Dynamic, KEEP};
 use wallaby_core::seed::Seed;
 use wallaby_core::spec::Scheduling;
-use wallaby_core::spec::{Budget, Ranking, Search, Spec};
+use wallaby_core::spec::{Budget, PolicyKind, Ranking, Search, Spec};
 use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
 use wallaby_train::DeviceKind;
@@ -93,6 +96,8 @@ pub struct StudyFile {
     places: data_section::Places,
     /// Its text, if errors are to show their source line.
     source: Option<String>,
+    /// Set until the data has decided what `model.family = "auto"` means.
+    auto: Option<auto::Pending>,
 }
 
 impl StudyFile {
@@ -114,8 +119,14 @@ impl StudyFile {
             return Err(report.into_mistakes());
         };
         overrides::apply(&mut root, overrides, &mut report);
+        let stated = stated(&root);
+        own_names::settle(&mut root, families, &mut report);
+        if dynamic::is_dynamic(&root) {
+            dynamic::set_defaults(&mut root);
+        }
+        let auto = auto::Pending::take(&mut root, families);
         let study = check(&root, name, families, &mut report);
-        report.finish(study)
+        report.finish(Self { stated, auto, ..study })
     }
 
     /// Errors that are found after the data is read will show their line of `text`.
@@ -155,6 +166,11 @@ impl StudyFile {
         self.run.device.filter(|_| self.stated.contains("run.device") && self.program.is_none())
     }
 
+    /// Whether its function defines the search space.
+    pub(crate) fn is_dynamic(&self) -> bool {
+        self.program.as_ref().is_some_and(|program| program.spec.dynamic.is_some())
+    }
+
     fn scheduling(&self) -> Scheduling {
         Scheduling {
             // Set on submission: a local run has one device.
@@ -187,7 +203,8 @@ impl StudyFile {
             order: self.run.order,
             ranking,
             // A leader that can fall back needs the checkpoint of the runner-up.
-            keep: self.objective.keep.or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
+            keep: self.objective.kept().or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
+            average: self.objective.average.filter(|it| *it > 1),
             program: program.map(|program| program.spec.clone()),
             scheduling: Some(self.scheduling()).filter(|it| *it != Scheduling::default()),
         });
@@ -239,19 +256,29 @@ fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -
     let sampler = search_section::sampler(&search, report);
     let budget = budget_section::check(root, sampler, program.is_some(), report);
     let known = search_section::known(&search, folder, report);
-    let search = search_section::check(&search, sampler, &model, &budget, report);
+    let is_dynamic = dynamic::is_dynamic(root);
+    let mut search = search_section::check(&search, (sampler, is_dynamic), &model, &budget, report);
+    let objective = objective_section::check(root, data.spec.task, own_metrics, report);
+    search.prunes_by_front =
+        (objective.metrics.len() > 1 && search.policy != PolicyKind::None).then_some(true);
+    let mut program = program_sections::check(root, model.program(), report);
+    if let Some(program) = program.as_mut().filter(|_| is_dynamic) {
+        let directions = objective.objectives().iter().map(|it| it.direction).collect();
+        program.spec.dynamic = Some(Dynamic { chooses_sampler: sampler.is_none(), directions });
+    }
     StudyFile {
         name,
         seed,
-        objective: objective_section::check(root, data.spec.task, own_metrics, report),
+        objective,
         data,
         models: model.models(&search.space, budget.epochs),
         search,
         known,
         budget,
         run: run_section::check(root, report),
-        program: program_sections::check(root, model.program(), report),
-        stated: stated(root),
+        program,
+        stated: BTreeSet::new(),
+        auto: None,
         file: file.to_owned(),
         places: data_section::places(root),
         source: None,

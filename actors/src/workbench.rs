@@ -20,7 +20,7 @@ use wallaby_core::unit::{Failure, Metrics, Output, Step, Unit};
 use wallaby_core::value::Config;
 use wallaby_data::{PartitionRows, Problem};
 use wallaby_programs::Error as ProgramError;
-use wallaby_train::{Devices, Family, Hosting, Progress, Registry, UnitError};
+use wallaby_train::{Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
 
 /// Brings a partition to the store again, from where the data came from; an error says why not.
 pub type Source = dyn Fn(Digest) -> Result<(), String> + Send + Sync;
@@ -209,6 +209,8 @@ impl Workbench {
     /// There will never be enough, or the configuration makes no model.
     fn room_for(&self, config: &Config, rows: u64, progress: &Progress) -> Result<Room, Failure> {
         let (family, config) = self.families.of(config).map_err(|error| failure(error, None))?;
+        let folded = self.problem.folds.as_ref().map(|folds| Folded { family, folds });
+        let family = folded.as_ref().map_or(family, |folded| folded);
         let needed = family.memory(&config, &self.problem, self.devices.kind(), rows);
         let needed = needed.map_err(|error| failure(error, None))?;
         self.memory.room(needed, progress).map_err(|error| match error {
@@ -234,6 +236,8 @@ impl Workbench {
         // Before anything of it is in memory.
         let room = self.room_for(config, count, progress)?;
         let (family, config) = self.families.of(config).map_err(|error| failure(error, state))?;
+        let folded = self.problem.folds.as_ref().map(|folds| Folded { family, folds });
+        let family = folded.as_ref().map_or(family, |folded| folded);
         let streams = family.program().is_some() && !family.reads_own_data();
         hosting.checkpoints = streams.then(|| Arc::clone(&streamed) as _);
         let load = |state| states.get(&state).map_err(|error| state_failure(state, &error));

@@ -16,6 +16,7 @@ mod costs;
 mod deaths;
 mod decisions;
 mod dispatch;
+mod dynamic;
 mod event;
 mod exclusions;
 mod fail_fast;

@@ -85,14 +85,14 @@ fn commit(attempt: Try, started: u64, output: Output) -> Record {
 /// The record of a failed try.
 fn failed(attempt: Try, failure: Failure) -> Record {
     let Try { unit, fence, slot, .. } = attempt;
-    Record::UnitFailed { unit, fence, slot, failure, others: Others::default() }
+    Record::UnitFailed { annotations: None, unit, fence, slot, failure, others: Others::default() }
 }
 
 /// The record of a try that was lost while so many other nodes stayed.
 fn lost(attempt: Try, stayed: u32) -> Record {
     let Try { unit, fence, slot, .. } = attempt;
     let (failure, others) = (Failure::TrainerLost, Others { stayed, lost: 0 });
-    Record::UnitFailed { unit, fence, slot, failure, others }
+    Record::UnitFailed { annotations: None, unit, fence, slot, failure, others }
 }
 
 /// The tries that these commands start.

@@ -4,6 +4,7 @@
 
 mod asha;
 mod explore;
+mod front;
 mod halving;
 mod median;
 mod patience;

@@ -192,3 +192,40 @@ fn the_median_of_an_even_number_lies_between_the_two_in_the_middle() {
         assert_eq!(verdict(MEDIAN, Direction::Minimize, &rows), expected, "{own}");
     }
 }
+
+/// The verdicts on a cohort whose trials have these `loss` and `size` after one epoch.
+fn verdicts_by_front(kind: PolicyKind, by_front: Option<bool>, results: &[[f64; 2]]) -> String {
+    let mut creation = creation(99, 99, 1);
+    let size = crate::spec::Objective { metric: "size".to_owned(), direction: Direction::Minimize };
+    (creation.spec.others, creation.spec.search.prunes_by_front) = (vec![size], by_front);
+    let mut records: Vec<Record> = (0..results.len() as u32).map(proposed).collect();
+    for (trial, [loss, size]) in (0..).zip(results) {
+        for mut record in epoch_of(trial, 1, 1, *loss) {
+            if let Record::UnitCommitted(commit) = &mut record {
+                commit.output.metrics.insert("size".to_owned(), *size);
+            }
+            records.push(record);
+        }
+    }
+    let study = study(creation, records);
+    let goes_on = |trial| decide(kind, &study, trial, 1) == Decision::Continue;
+    (0..results.len() as u32).map(|trial| if goes_on(trial) { '+' } else { '-' }).collect()
+}
+
+#[test]
+fn with_several_objectives_the_front_goes_on_and_stored_studies_keep_their_rule() {
+    // The front is 0, 3 and 5; the last has the worst loss of all.
+    let results = [[1.0, 8.0], [2.0, 9.0], [3.0, 9.5], [4.0, 4.0], [5.0, 5.0], [9.0, 1.0]];
+    for kind in [ASHA, MEDIAN, PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 6 }] {
+        assert_eq!(verdicts_by_front(kind, Some(true), &results), "+--+-+", "{kind:?}");
+        assert_eq!(verdicts_by_front(kind, None, &results), "+++---", "{kind:?}");
+    }
+}
+
+#[test]
+fn of_a_front_that_is_too_large_halving_keeps_the_ends_and_the_median_keeps_all() {
+    let results = [[2.0, 3.0], [1.0, 4.0], [4.0, 1.0], [3.0, 2.0]];
+    let halving = PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 4 };
+    assert_eq!(verdicts_by_front(halving, Some(true), &results), "-++-");
+    assert_eq!(verdicts_by_front(MEDIAN, Some(true), &results), "++++");
+}

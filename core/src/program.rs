@@ -1,9 +1,13 @@
 //! What the engine knows about users' programs: their settings, and what their units tell it.
 
+use crate::record::End;
 use crate::resources::Request;
-use crate::unit::Metrics;
-use crate::value::Config;
+use crate::space::Domain;
+use crate::spec::Direction;
+use crate::unit::{Failure, Metrics};
+use crate::value::{Config, Value};
 use minicbor::{Decode, Encode};
+use std::collections::BTreeMap;
 
 /// Default time between SIGTERM and SIGKILL, in seconds.
 pub const GRACE_SECONDS: u32 = 10;
@@ -26,6 +30,42 @@ pub struct ProgramSpec {
     /// Each trial is one process, as with commands and functions; classes and workers hop.
     #[n(3)]
     pub keeps_slots: bool,
+    /// Set if the function defines the search space as it runs.
+    #[n(4)]
+    pub dynamic: Option<Dynamic>,
+}
+
+/// The settings of a define-by-run study.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Dynamic {
+    /// Each proposal uses the sampler that suits the space so far.
+    #[n(0)]
+    pub chooses_sampler: bool,
+    /// One for each value that the function returns.
+    #[n(1)]
+    pub directions: Vec<Direction>,
+}
+
+/// What a function has added to its trial since its last unit.
+#[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
+pub struct Annotations {
+    /// The hyperparameters that it has asked for.
+    #[n(0)]
+    pub suggested: BTreeMap<String, Suggestion>,
+    /// Values that are no metrics, each as JSON.
+    #[n(1)]
+    pub attributes: BTreeMap<String, String>,
+}
+
+/// A hyperparameter that a function has asked for.
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
+pub struct Suggestion {
+    /// What it allowed.
+    #[n(0)]
+    pub domain: Domain,
+    /// What it was given.
+    #[n(1)]
+    pub value: Value,
 }
 
 /// What user code is told before the first unit of an epoch.
@@ -57,6 +97,12 @@ pub struct ProgramOutput {
     /// Set when the program has exited successfully.
     #[n(4)]
     pub exit: Option<Exit>,
+    /// `None` if there are no new ones.
+    #[n(5)]
+    pub annotations: Option<Annotations>,
+    /// The unit has failed; this output only carries its annotations.
+    #[n(6)]
+    pub failure: Option<Failure>,
 }
 
 /// How a program finished.
@@ -68,4 +114,14 @@ pub struct Exit {
     /// A function's return value.
     #[n(1)]
     pub returned: Option<Metrics>,
+    /// The function has pruned its own trial.
+    #[n(2)]
+    pub pruned: Option<bool>,
+}
+
+impl Exit {
+    /// How it ends the trial.
+    pub fn end(&self) -> End {
+        if self.pruned == Some(true) { End::Stopped } else { End::Completed }
+    }
 }

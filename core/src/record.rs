@@ -7,6 +7,7 @@ pub use manifest::{Blob, Manifest, Shard, Shards};
 
 use crate::encoding::{self, Format};
 use crate::ids::{Digest, Epoch, Fence, Moment, SlotId, Term, TrialId};
+use crate::program::Annotations;
 use crate::spec::{Budget, Spec};
 use crate::trouble::Others;
 use crate::unit::{Failure, Output, Unit};
@@ -116,6 +117,10 @@ pub enum Record {
         /// If the unit was lost: what became of others meanwhile.
         #[n(4)]
         others: Others,
+        /// What its function had added to the trial by then.
+        #[n(5)]
+        #[serde(skip)]
+        annotations: Option<Annotations>,
     },
     /// A trial's newer checkpoints are gone; it goes on from an older one.
     #[n(8)]

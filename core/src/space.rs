@@ -3,6 +3,7 @@
 //! numbers come from is the samplers' affair.
 
 mod domain;
+mod dynamic;
 
 pub use domain::{CHOICES_MAX, Domain, DomainError, POINTS_MAX, Scale};
 

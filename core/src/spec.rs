@@ -11,7 +11,7 @@ pub use check::{
 use crate::constraint::Constraint;
 use crate::models::Models;
 use crate::policy::Population;
-use crate::program::ProgramSpec;
+use crate::program::{Dynamic, ProgramSpec};
 use crate::search::{Adaptation, MAX_DIMENSIONS};
 use crate::space::Space;
 use crate::value::Config;
@@ -65,6 +65,10 @@ pub struct Spec {
     #[n(12)]
     #[serde(skip)]
     pub scheduling: Option<Scheduling>,
+    /// Predictions average up to so many top trials; `None` for the best one alone.
+    #[n(13)]
+    #[serde(skip)]
+    pub average: Option<u32>,
 }
 
 /// Which nodes of a cluster a study uses, and how.
@@ -109,6 +113,7 @@ impl Spec {
             keep: None,
             program: None,
             scheduling: None,
+            average: None,
         }
     }
 
@@ -133,6 +138,16 @@ impl Spec {
     /// See [`ProgramSpec::keeps_slots`].
     pub fn keeps_slots(&self) -> bool {
         self.program.as_ref().is_some_and(|program| program.keeps_slots)
+    }
+
+    /// Set if its function defines the search space.
+    pub fn dynamic(&self) -> Option<&Dynamic> {
+        self.program.as_ref()?.dynamic.as_ref()
+    }
+
+    /// The epochs of a trial; `None` if each function reports as often as it likes.
+    pub fn epochs(&self) -> Option<u32> {
+        Some(self.budget.epochs).filter(|it| self.dynamic().is_none() || it < EPOCHS.end())
     }
 
     /// Whether it runs on nodes of every numerics class. Users' programs bring their own numerics.
@@ -191,6 +206,10 @@ pub struct Search {
     #[n(9)]
     #[serde(skip)]
     pub adaptation: Option<Adaptation>,
+    /// Policies compare all objectives. `None` for studies that predate it, which compare the first.
+    #[n(10)]
+    #[serde(skip)]
+    pub prunes_by_front: Option<bool>,
 }
 
 impl Search {
@@ -207,6 +226,7 @@ impl Search {
             first: Vec::new(),
             known: Vec::new(),
             adaptation: None,
+            prunes_by_front: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A study as the journal tells it: a fold over records and nothing else.
 //! A record that contradicts the records before it is refused and named, never half applied.
 
+mod ensemble;
 mod health;
 mod outcomes;
 pub mod standings;
@@ -14,7 +15,7 @@ use crate::policy::Population;
 use crate::program::History;
 use crate::record::{Commit, Conclusion, Creation, Decision, Entry, Pause, Record};
 use crate::spec::{Budget, Spec};
-use crate::trial::{Best, Trial};
+use crate::trial::{Best, Definition, Trial};
 use crate::unit::{Failure, Step};
 use crate::value::Config;
 use standings::Standings;
@@ -340,13 +341,14 @@ impl Study {
             Record::EpochDecided { trial, epoch, decision } => {
                 self.decide(*trial, *epoch, *decision)?
             }
-            Record::UnitFailed { unit, fence, slot, failure, others } => {
+            Record::UnitFailed { unit, fence, slot, failure, others, annotations } => {
                 let trial = self.live(unit.trial, record)?;
                 trial.fail(*unit, *fence, failure, *others);
                 if failure.may_be_the_nodes() {
                     trial.fail_on(*unit, slot.node);
                     self.health.failed(slot.node, *unit, failure);
                 }
+                self.annotate(*unit, annotations.as_ref());
             }
             Record::TrialRolledBack { trial, epoch, visited } => {
                 self.roll_back(*trial, *epoch, *visited, record)?;
@@ -382,7 +384,7 @@ impl Study {
         if id != expected {
             return Err(Contradiction::Numbering { expected, found: id });
         }
-        let trial = match from {
+        let mut trial = match from {
             None => Trial::new(id, config.clone()),
             Some((donor, epoch)) => {
                 let pinned = self.trial(donor).map(|donor| donor.pinned.iter());
@@ -394,6 +396,13 @@ impl Study {
                 Trial::after(id, config.clone(), donor, state)
             }
         };
+        if self.creation.spec.dynamic().is_some() {
+            let mut proposed = config.clone();
+            proposed.retain(|name, _| {
+                self.creation.spec.models.0.iter().all(|it| !it.contains_key(name))
+            });
+            trial.definition = Some(Definition::new(proposed).into());
+        }
         self.trials.push(trial);
         if from.is_none() {
             self.wanted += u32::from(self.enqueued.pop_front().is_some());

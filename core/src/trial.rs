@@ -1,8 +1,10 @@
 //! One trial as the journal tells it: configuration, progress, checkpoints, results.
 //! Changed only by folding records; says what may come next but never chooses.
 
+mod annotations;
 mod ranking;
 
+pub(crate) use annotations::Definition;
 pub use ranking::Best;
 
 use crate::ids::{Digest, Epoch, Fence, NodeId, PartitionId, TrialId};
@@ -101,6 +103,10 @@ pub struct Trial {
     pub exit: Option<Exit>,
     /// How long its units have run since it was proposed or retried.
     pub compute_millis: u64,
+    /// What its function has stored besides metrics, each value as JSON.
+    pub attributes: BTreeMap<String, String>,
+    /// Set in a dynamic space.
+    pub(crate) definition: Option<Box<Definition>>,
     /// Its best epoch, whatever ranks it.
     pub(crate) peak: Option<Best>,
     /// The checkpoint of `best`, while the trial runs or is among [`Spec::keep`].
@@ -138,6 +144,8 @@ impl Trial {
             last_state: None,
             exit: None,
             compute_millis: 0,
+            attributes: BTreeMap::new(),
+            definition: None,
             peak: None,
             kept_best: None,
             resumable: false,
@@ -309,8 +317,9 @@ impl Trial {
             self.compute_millis = 0;
             self.reopen();
         } else {
-            let config = std::mem::take(&mut self.config);
-            *self = Self { failed: self.failed, ..Self::new(self.id, config) };
+            let (config, definition) = (std::mem::take(&mut self.config), self.definition.take());
+            *self = Self { failed: self.failed, definition, ..Self::new(self.id, config) };
+            self.settle_config();
         }
     }
 
@@ -364,6 +373,7 @@ impl Trial {
         self.earlier = Default::default();
         self.troubles = BTreeMap::new();
         self.failed_on = None;
+        self.settle_config();
     }
 
     /// Whether the trial has ended and would go on if it had so many epochs.
@@ -387,6 +397,7 @@ impl Trial {
 
     fn reopen(&mut self) {
         self.end = None;
+        self.settle_config();
         self.undecided = self.results.last().is_some_and(|result| result.epoch == self.epoch);
     }
 

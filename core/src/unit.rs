@@ -77,6 +77,11 @@ pub struct Output {
 }
 
 impl Output {
+    /// See [`ProgramOutput::failure`].
+    pub fn failure(&self) -> Option<&Failure> {
+        self.program.as_ref()?.failure.as_ref()
+    }
+
     /// See [`ProgramOutput::holds_slot`].
     pub fn holds_slot(&self) -> bool {
         self.program.as_ref().is_some_and(|program| program.holds_slot)

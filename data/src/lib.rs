@@ -36,6 +36,7 @@ pub use error::DataError;
 pub use inference::pass::Tell;
 pub use metric::{METRICS, Metric, more_is_better};
 pub use partition::cut::{PartFile, Parts};
+pub use partition::folds::Folds;
 pub use partition::partition_file::PartitionError;
 pub use partition::partition_rows::{PartitionRows, RowsLost};
 pub use partition::stored_partition::{OpenError, open as open_partition};

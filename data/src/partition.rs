@@ -2,6 +2,7 @@
 //! Its bytes, under whose digest it is stored, are described in `partition_file`.
 
 pub(crate) mod cut;
+pub(crate) mod folds;
 pub(crate) mod partition_file;
 pub(crate) mod partition_reading;
 pub(crate) mod partition_rows;
@@ -59,6 +60,15 @@ impl Target {
         match self {
             Target::Classes(classes) => classes.len(),
             Target::Values(values) => values.len(),
+        }
+    }
+
+    /// The targets of these examples.
+    #[must_use]
+    pub fn of_rows(&self, rows: &[usize]) -> Self {
+        match self {
+            Target::Classes(all) => Target::Classes(rows.iter().map(|row| all[*row]).collect()),
+            Target::Values(all) => Target::Values(rows.iter().map(|row| all[*row]).collect()),
         }
     }
 

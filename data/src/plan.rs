@@ -12,6 +12,7 @@ use crate::inference::task::TaskSeen;
 use crate::inference::time_steps::TimeSteps;
 use crate::mistake::grouped;
 use crate::partition::cut::{Cut, Parts};
+use crate::partition::folds::{self, Folds};
 use crate::partition::split::Split;
 use crate::problem::{Problem, Task};
 use crate::rows::Form;
@@ -120,7 +121,9 @@ impl DataSpec {
             return Err(DataError::NothingToLearnFrom(unused.collect::<Vec<_>>().join("; ")));
         }
         let target = Some(look.columns[look.roles.target].head.name.clone());
-        let problem = Problem { inputs, task, target, target_scaling };
+        let folds =
+            self.folds.map(|_| Folds { blocks: split.sizes.clone(), by_time: self.time.is_some() });
+        let problem = Problem { inputs, task, target, target_scaling, folds };
         let files = look.rows.data();
         let source = format!("{}: {files}", files.name());
         Ok(DataPlan { look, split, classes, problem, transform, why, source, remarks })
@@ -186,7 +189,7 @@ impl DataSpec {
     pub(crate) fn check_shares(&self) -> Result<(), DataError> {
         match (&self.validation, &self.test) {
             (HeldBack::Share(validation), HeldBack::Share(test))
-                if validation + test >= 1.0 && self.split.is_none() =>
+                if validation + test >= 1.0 && self.split.is_none() && self.folds.is_none() =>
             {
                 let problem = format!(
                     "{test} for test and {validation} for validation leave no training rows, \
@@ -200,14 +203,15 @@ impl DataSpec {
 }
 
 impl DataPlan {
-    /// Number of rows: to train on in all partitions, to validate on, and to test on.
+    /// Number of rows: to train on in all partitions, to validate on, and to test on. Cross-validated
+    /// rows count as the first.
     pub fn rows(&self) -> [usize; 3] {
         [self.split.sizes.iter().sum(), self.split.validation, self.split.test]
     }
 
     /// Number of training partitions.
     pub fn partitions(&self) -> usize {
-        self.split.sizes.len()
+        if self.problem.folds.is_some() { 1 } else { self.split.sizes.len() }
     }
 
     /// The first rows as they are in the file, at most so many.
@@ -262,17 +266,19 @@ impl DataPlan {
     /// # Errors
     /// The data cannot be read again, or the folder cannot be written.
     pub fn cut(&self, folder: &Path) -> Result<Parts, DataError> {
+        let blocks = self.problem.folds.as_ref().map(|_| self.split.with_last_held_out());
         let cut = Cut {
             look: &self.look,
-            split: &self.split,
+            split: blocks.as_ref().unwrap_or(&self.split),
             transform: &self.transform,
             problem: &self.problem,
             classes: self.classes.as_deref(),
         };
-        match self.transform.steps > 1 || self.transform.horizon > 0 {
+        let parts = match self.transform.steps > 1 || self.transform.horizon > 0 {
             true => cut.write_series(folder),
             false => cut.write(folder),
-        }
+        }?;
+        if blocks.is_some() { folds::join(parts, &self.problem) } else { Ok(parts) }
     }
 }
 

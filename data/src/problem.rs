@@ -1,6 +1,7 @@
 //! What a data set asks of a model: what it is given for each row, and what kind of answer.
 
 use crate::partition::Width;
+use crate::partition::folds::Folds;
 use crate::rows::ImageSize;
 use crate::transform::target_scaling::TargetScaling;
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,9 @@ pub struct Problem {
     /// How the target of a regression was standardised; `None` if it is as in the file. Models
     /// learn and answer in the units of the partitions and need not look.
     pub target_scaling: Option<TargetScaling>,
+    /// Set with cross-validation. Families need not look: each is given the rows of one fold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folds: Option<Folds>,
 }
 
 /// What a model is given for each example.
@@ -87,7 +91,7 @@ impl Problem {
     /// The problem of a table of numbers whose target is as in the file.
     pub fn new(numbers: Vec<String>, task: Task) -> Self {
         let inputs = Inputs::of_numbers(numbers);
-        Self { inputs, task, target: None, target_scaling: None }
+        Self { inputs, task, target: None, target_scaling: None, folds: None }
     }
 
     /// Brings the metrics that a model computed over partitions to the units of the file.

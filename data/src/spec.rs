@@ -23,6 +23,8 @@ pub struct DataSpec {
     pub positive: Option<String>,
     /// On which rows models are validated.
     pub validation: HeldBack,
+    /// Cross-validation over so many folds, instead of `validation` and `partitions`.
+    pub folds: Option<u32>,
     /// On which rows the best model is tested once.
     pub test: HeldBack,
     /// A column that says of each row what it is for: `train`, `validation` or `test`.
@@ -73,6 +75,7 @@ impl DataSpec {
             task: None,
             positive: None,
             validation: HeldBack::Share(0.2),
+            folds: None,
             test: HeldBack::Share(0.0),
             split: None,
             time: None,

@@ -3,6 +3,7 @@
 //! connection that closes without an answer tells it to exit.
 
 use crate::Error;
+use crate::trial::annotations::Request;
 use serde::Deserialize;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -21,6 +22,10 @@ pub(crate) enum Message {
     Announce {},
     Report(Numbers),
     Returned(Numbers),
+    /// The function has raised `TrialPruned`.
+    Pruned {},
+    Suggest(Request),
+    Attributes(BTreeMap<String, Json>),
 }
 
 /// Metrics as JSON numbers or strings, since JSON has no NaN.
@@ -48,6 +53,11 @@ impl TryFrom<BTreeMap<String, Json>> for Numbers {
 pub(crate) struct Sender(UnixStream);
 
 impl Sender {
+    pub(crate) fn answer(mut self, answer: &Json) {
+        // As in `release`.
+        let _ = self.0.write_all(format!("{answer}\n").as_bytes());
+    }
+
     pub(crate) fn release(mut self) {
         // If it has died, its exit status says why.
         let _ = self.0.write_all(b"ok\n");

@@ -48,6 +48,7 @@ pub(crate) fn base(hosting: &Hosting, place: &Place, threads: Option<u32>) -> Va
     if let Some(stale) = hosting.project.as_ref().and_then(|it| env::join_paths(&it.stale).ok()) {
         all.extend((!stale.is_empty()).then(|| ("WALLABY_STALE".into(), stale)));
     }
+    all.extend(objectives(hosting).map(|it| ("WALLABY_OBJECTIVES".into(), it.into())));
     let (capacity, request) = (hosting.machine().capacity(), hosting.request());
     let share = capacity.cpus.checked_div(hosting.slots.min(capacity.fits(&request, &[])));
     for name in ["OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"] {
@@ -58,6 +59,13 @@ pub(crate) fn base(hosting: &Hosting, place: &Place, threads: Option<u32>) -> Va
         }
     }
     all
+}
+
+/// Tells a define-by-run function's process the metric and direction of each value that it returns.
+fn objectives(hosting: &Hosting) -> Option<String> {
+    let directions = hosting.spec.as_ref()?.dynamic.as_ref()?.directions.iter();
+    let directions = directions.map(|it| format!("{it:?}").to_lowercase());
+    Some(serde_json::json!(hosting.metrics.iter().zip(directions).collect::<Vec<_>>()).to_string())
 }
 
 fn restrict(all: &mut Variables, hosting: &Hosting, place: &Place) {
@@ -107,6 +115,7 @@ pub(crate) fn of_trial(job: &Job<'_>, place: &Place, lease: &Lease) -> Variables
     ];
     let texts =
         texts.into_iter().chain(lease.variables.clone()).map(|(name, it)| (name, it.into()));
+    let texts = texts.chain(objectives(hosting).map(|it| ("WALLABY_OBJECTIVES", it.into())));
     let paths = [(MARK, place.path().into()), ("WALLABY_FOLDER", place.files().into())];
     texts.chain(paths).map(|(name, value)| (name.into(), value)).collect()
 }

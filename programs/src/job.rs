@@ -20,11 +20,27 @@ pub const FOLDER: &str = "folder";
 /// The setting that says whether a restarted program continues from its files.
 pub const RESUMES: &str = "resumes";
 
+/// The setting that lists the groups of a nested space, whose members are named `group.member`.
+pub const NESTED: &str = "`nested`";
+
+/// Settings of the program itself. A hyperparameter of such a name is stored in backticks.
+const RESERVED: [&str; 8] =
+    ["command", "function", "class", "worker", FAMILY, FOLDER, RESUMES, "schedule_epochs"];
+
 /// Whether a setting describes the program, rather than being one of its hyperparameters.
 pub fn is_about_program(config: &Config, name: &str) -> bool {
-    let reserved =
-        ["command", "function", "class", "worker", FAMILY, FOLDER, RESUMES, "schedule_epochs"];
-    config.contains_key(FOLDER) && reserved.contains(&name)
+    config.contains_key(FOLDER) && (RESERVED.contains(&name) || name == NESTED)
+}
+
+/// The name under which a hyperparameter is stored.
+pub fn stored_name(name: &str) -> String {
+    if RESERVED.contains(&name) { format!("`{name}`") } else { name.to_owned() }
+}
+
+/// The name that user code knows a stored hyperparameter by.
+pub fn own_name(name: &str) -> &str {
+    let inner = name.strip_prefix('`').and_then(|it| it.strip_suffix('`'));
+    inner.filter(|it| RESERVED.contains(it)).unwrap_or(name)
 }
 
 /// How a study's programs run on this node, and where the current unit stands.
@@ -136,6 +152,10 @@ impl Hosting {
         self.project.as_ref().map_or(0, |project| project.id)
     }
 
+    pub(crate) fn is_dynamic(&self) -> bool {
+        self.spec.as_ref().is_some_and(|spec| spec.dynamic.is_some())
+    }
+
     pub(crate) fn request(&self) -> Request {
         self.spec.as_ref().map(|spec| spec.resources).unwrap_or_default()
     }
@@ -194,12 +214,25 @@ impl Job<'_> {
     }
 }
 
-fn hyperparameters(config: &Config) -> Json {
-    let own = config.iter().filter(|(name, _)| !is_about_program(config, name));
-    own.map(|(name, value)| (name.as_str(), json(value))).collect()
+/// A configuration as user code gets it: without the program's settings, and nested.
+pub fn hyperparameters(config: &Config) -> Json {
+    let groups = config.get(NESTED).and_then(Value::as_list).unwrap_or_default();
+    let mut all = Json::Object(Default::default());
+    for (name, value) in config.iter().filter(|(name, _)| !is_about_program(config, name)) {
+        let is_nested = name.split_once('.').is_some_and(|it| groups.contains(&it.0.into()));
+        let path = if is_nested { name.split('.').collect() } else { vec![own_name(name)] };
+        let place = path.into_iter().try_fold(&mut all, |place, key| {
+            (place.is_object() || place.is_null()).then(|| &mut place[key])
+        });
+        match place {
+            Some(place) => *place = json(value),
+            None => all[name] = json(value),
+        }
+    }
+    all
 }
 
-fn json(value: &Value) -> Json {
+pub(crate) fn json(value: &Value) -> Json {
     match value {
         Value::Null => Json::Null,
         Value::Bool(flag) => (*flag).into(),
@@ -207,6 +240,20 @@ fn json(value: &Value) -> Json {
         Value::Float(number) => (*number).into(),
         Value::Text(text) => text.as_str().into(),
         Value::List(items) => items.iter().map(json).collect(),
+    }
+}
+
+/// An object becomes its text.
+pub fn value_of_json(json: &Json) -> Value {
+    match json {
+        Json::Null => Value::Null,
+        Json::Bool(flag) => Value::Bool(*flag),
+        Json::Number(it) => {
+            it.as_i64().map_or(Value::Float(it.as_f64().unwrap_or(0.0)), Value::Int)
+        }
+        Json::String(text) => Value::Text(text.clone()),
+        Json::Array(items) => Value::List(items.iter().map(value_of_json).collect()),
+        Json::Object(_) => Value::Text(json.to_string()),
     }
 }
 

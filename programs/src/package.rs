@@ -13,11 +13,13 @@ macro_rules! embedded {
 const FILES: &[(&str, &str)] = embedded![
     "__init__.py",
     "checkpoint.py",
+    "dynamic.py",
     "identity.py",
     "inherit.py",
     "lightning.py",
     "loop.py",
     "models.py",
+    "optuna.py",
     "partitions.py",
     "process.py",
     "programs.py",

@@ -27,6 +27,7 @@ pub(crate) struct Reports {
     /// The program's own number for the epoch that was taken last.
     pub(crate) number: Option<u32>,
     returned: Option<Metrics>,
+    pub(crate) is_pruned: bool,
     warnings: BTreeSet<String>,
     warned: BTreeSet<String>,
 }
@@ -57,6 +58,7 @@ impl Reports {
             epochs_left: epochs,
             number: None,
             returned: None,
+            is_pruned: false,
             warnings: BTreeSet::new(),
             warned: BTreeSet::new(),
         })
@@ -89,6 +91,11 @@ impl Reports {
                 self.expects_channel = !self.has_printed_epochs;
                 return Ok(String::new());
             }
+            Message::Pruned {} => {
+                self.is_pruned = true;
+                return Ok("pruned by the function\n".to_owned());
+            }
+            Message::Suggest(_) | Message::Attributes(_) => return Ok(String::new()),
             Message::Report(_) if self.has_printed_epochs => {
                 return Err(Error::Misread(
                     "a printed metric was counted as an epoch before the first `wallaby.report`; put \

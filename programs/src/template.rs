@@ -76,7 +76,9 @@ pub(crate) fn with_builtins(job: &Job<'_>) -> Config {
     let values = [job.hosting.trial, job.hosting.slot, (seed_number(job.seed) % (1 << 31)) as u32];
     let builtins =
         BUILTINS.iter().zip(values).map(|(name, it)| ((*name).to_owned(), i64::from(it).into()));
-    builtins.chain(job.config.clone()).collect()
+    let own = job.config.iter().filter(|(name, _)| crate::own_name(name) != *name);
+    let own = own.map(|(name, value)| (crate::own_name(name).to_owned(), value.clone()));
+    builtins.chain(job.config.clone()).chain(own).collect()
 }
 
 pub(crate) fn fill(command: &str, config: &Config) -> Filled {

@@ -1,10 +1,11 @@
 //! A command or function: one process per trial, of which each unit takes one epoch. Between units
 //! the process waits in its slot, blocked in `wallaby.report` or stopped by SIGSTOP.
 
+pub(crate) mod annotations;
 mod capture;
 mod restart;
 
-use crate::channel::{self, Sender};
+use crate::channel::{self, Message, Sender};
 use crate::checkpoint::Checkpoint;
 use crate::fork_server::start_python;
 use crate::machine::Lease;
@@ -13,13 +14,14 @@ use crate::process::{POLL, Process};
 use crate::reports::Reports;
 use crate::saves::Saves;
 use crate::{Error, Hosting, Job, environment, interrupted, locked, template};
+use annotations::Annotator;
 use capture::History;
 use rustix::process::Signal;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
 use wallaby_core::program::{Exit, ProgramOutput};
-use wallaby_core::unit::Metrics;
+use wallaby_core::unit::{Failure, Metrics};
 
 /// After an unexpected exit, how long it may take for the job's SIGTERM to reach Wallaby too.
 pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
@@ -51,7 +53,7 @@ pub fn run_epoch(
     let mut output =
         ProgramOutput { holds_slot: true, resumable: job.resumes(), ..ProgramOutput::default() };
     if let Some(state) = state.filter(|_| before.has_ended) {
-        output.exit = Some(Exit { early: true, returned: None });
+        output.exit = Some(Exit { early: true, ..Exit::default() });
         return Ok((state.to_vec(), output));
     }
     let resident = locked(&machine.residents).remove(&hosting.slot).map(|(_, it)| it);
@@ -61,15 +63,28 @@ pub fn run_epoch(
         hosting.check_code().and(machine.check_terminating(Duration::ZERO))?;
         let mut trial =
             resident.map_or_else(|| TrialProcess::start(job, kind, state, epochs), Ok)?;
-        let checkpoint = trial.train(job, before, epochs, &mut output)?;
-        Ok((checkpoint, trial))
+        let checkpoint = trial.train(job, before, epochs, &mut output);
+        output.annotations = trial.annotator.take();
+        Ok((checkpoint?, trial))
     })();
-    let is_expected =
-        trained.is_ok() && output.exit.as_ref().is_none_or(|it| !it.early || it.returned.is_some());
+    let is_announced = |it: &Exit| !it.early || it.returned.is_some() || it.pruned.is_some();
+    let is_expected = trained.is_ok() && output.exit.as_ref().is_none_or(is_announced);
     let delay = (started.elapsed() / 5).clamp(SIGNAL_DELAY, SIGNAL_DELAY_MAX);
     machine.check_terminating(if is_expected { Duration::ZERO } else { delay })?;
     // It may have loaded the changed file.
     hosting.check_code()?;
+    // An error cannot carry the hyperparameters that have led to it.
+    output.failure = match &trained {
+        _ if !hosting.is_dynamic() => None,
+        Err(Error::Failed(why)) => Some(Failure::Refused(why.clone())),
+        Err(Error::Diverged(why)) => Some(Failure::Diverged(why.clone())),
+        Err(Error::Interrupted(why)) => Some(Failure::Program(why.clone())),
+        _ => None,
+    };
+    if output.failure.is_some() {
+        let output = ProgramOutput { holds_slot: false, ..output };
+        return Ok((Checkpoint::default().encode()?, output));
+    }
     let (checkpoint, mut trial) = trained?;
     output.warnings = trial.reports.take_warnings();
     for warning in &output.warnings {
@@ -93,6 +108,7 @@ pub(crate) struct TrialProcess {
     started: Instant,
     history: History,
     reports: Reports,
+    annotator: Annotator,
     listener: UnixListener,
     blocked: Option<Sender>,
     process: Process,
@@ -136,6 +152,7 @@ impl TrialProcess {
             started: Instant::now(),
             history,
             reports,
+            annotator: Annotator::default(),
             listener,
             blocked: None,
             process,
@@ -159,7 +176,7 @@ impl TrialProcess {
             self.reports.number.and_then(|number| number.checked_sub(before.reports));
         let first_number = first_number
             .filter(|it| *it <= 1 && (before.reports == 0 || before.first_number == Some(*it)));
-        let is_early = report.is_none() && before.reports > 0;
+        let is_early = report.is_none() && (before.reports > 0 || self.reports.is_pruned);
         let mut checkpoint = match report {
             Some(metrics) => Checkpoint { first_number, ..self.capture(job, metrics)? },
             None if is_early => Checkpoint { has_ended: true, ..before },
@@ -174,8 +191,9 @@ impl TrialProcess {
         if checkpoint.has_ended {
             let returned = self.reports.returned()?;
             self.add_final_files(&mut checkpoint, returned.as_ref())?;
-            output.exit = Some(Exit { early: is_early, returned });
-            if checkpoint.reports < epochs {
+            let pruned = self.reports.is_pruned.then_some(true);
+            output.exit = Some(Exit { early: is_early, returned, pruned });
+            if checkpoint.reports < epochs && !job.hosting.is_dynamic() {
                 self.reports.warn(format!(
                     "the program exited after fewer reports than budget.epochs = {epochs}"
                 ));
@@ -203,18 +221,12 @@ impl TrialProcess {
             }
             self.blocked.take().into_iter().for_each(Sender::release);
             job.beat(true).and(job.hosting.machine().check_terminating(Duration::ZERO))?;
-            let is_active = self.read_output(POLL)?;
+            let mut is_active = self.read_output(POLL)?;
             if let Some((message, sender)) = channel::receive(&self.listener)? {
-                self.blocked = Some(sender);
-                // Its earlier output comes first in the log.
-                self.read_output(Duration::ZERO)?;
-                if matches!(message, channel::Message::Returned(_)) {
-                    self.process.note_children();
-                }
-                let line = self.reports.add_message(message)?;
-                self.process.output.log(line.as_bytes());
+                is_active = true;
+                self.take_message(job, message, sender)?;
             }
-            if is_active || self.blocked.is_some() {
+            if is_active {
                 last_active = Instant::now();
             } else if let Some(stall) = job.hosting.stall.filter(|it| last_active.elapsed() > *it) {
                 return Err(interrupted(format!(
@@ -222,6 +234,37 @@ impl TrialProcess {
                 )));
             }
         }
+    }
+
+    fn take_message(
+        &mut self,
+        job: &Job<'_>,
+        message: Message,
+        sender: Sender,
+    ) -> Result<(), Error> {
+        let mut sender = Some(sender);
+        // Its earlier output comes first in the log.
+        self.read_output(Duration::ZERO)?;
+        let line = match message {
+            Message::Suggest(request) => {
+                let (answer, line) = self.annotator.suggest(job, request);
+                sender.take().into_iter().for_each(|sender| sender.answer(&answer));
+                Ok(line)
+            }
+            Message::Attributes(all) => {
+                self.annotator.store(all).into_iter().for_each(|it| self.reports.warn(it));
+                Ok(String::new())
+            }
+            message => {
+                if matches!(message, Message::Returned(_) | Message::Pruned {}) {
+                    self.process.note_children();
+                }
+                self.reports.add_message(message)
+            }
+        };
+        self.blocked = sender;
+        self.process.output.log(line?.as_bytes());
+        Ok(())
     }
 
     fn read_output(&mut self, timeout: Duration) -> Result<bool, Error> {

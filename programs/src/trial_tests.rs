@@ -92,7 +92,10 @@ fn an_early_return_is_no_epoch() {
     assert_eq!(trial.loss(), 1.0);
     let (checkpoint, output) = trial.epoch().unwrap();
     let returned = Some([("loss".to_owned(), 5.0)].into());
-    assert_eq!((checkpoint.reports, output.exit), (1, Some(Exit { early: true, returned })));
+    assert_eq!(
+        (checkpoint.reports, output.exit),
+        (1, Some(Exit { early: true, returned, pruned: None }))
+    );
 }
 
 #[test]

@@ -4,6 +4,7 @@
 uses `report`, `folder`, `context` and `TorchModel`.
 """
 
+from .dynamic import TrialPruned
 from .loop import Loop, Trial
 from .models import Rows, TorchModel
 from .partitions import Shards, Table
@@ -21,6 +22,7 @@ __all__ = [
     "Table",
     "TorchModel",
     "Trial",
+    "TrialPruned",
     "context",
     "folder",
     "report",

@@ -49,19 +49,39 @@ def report(*values: Any, **metrics: Any) -> None:
 
 
 def send(kind: str, metrics: dict[str, float]) -> bool:
-    """Sends a message and waits for its acknowledgement; False outside a trial."""
+    """Sends metrics and waits for their acknowledgement; False outside a trial."""
+    # As strings, because JSON has no NaN.
+    return exchange(kind, {name: repr(value) for name, value in metrics.items()}) is not None
+
+
+def store(attributes: dict[Any, Any]) -> None:
+    """Keeps values that are no metrics with the trial."""
+    for name, value in attributes.items():
+        try:
+            text = json.dumps(value, default=lambda it: it.tolist() if hasattr(it, "tolist") else repr(it))
+        except (TypeError, ValueError):
+            text = json.dumps(repr(value))
+        # The study warns of a value that is too large; it need not get all of it.
+        plain = json.loads(text, parse_constant=str) if len(text) < _ATTRIBUTE_MAX else text[:_ATTRIBUTE_MAX]
+        exchange("attributes", {str(name): plain})
+
+
+_ATTRIBUTE_MAX = 1 << 17
+
+
+def exchange(kind: str, content: dict[str, Any]) -> Optional[bytes]:
+    """Sends a message and returns the answer; None outside a trial."""
     path = os.environ.get("WALLABY_REPORT")
     if not path:
-        return False
-    # As strings, because JSON has no NaN.
-    message = json.dumps({kind: {name: repr(value) for name, value in metrics.items()}}) + "\n"
+        return None
     with socket.socket(socket.AF_UNIX) as channel:
         channel.settimeout(None)
         channel.connect(path)
         try:
-            channel.sendall(message.encode())
-            if channel.recv(16):
-                return True
+            channel.sendall((json.dumps({kind: content}) + "\n").encode())
+            with channel.makefile("rb") as lines:
+                if answer := lines.readline():
+                    return answer
         except ConnectionError:
             pass
     # The trial is over, and this process has handled or ignored its SIGTERM.

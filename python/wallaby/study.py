@@ -3,6 +3,7 @@
 import csv
 import hashlib
 import importlib
+import inspect
 import io
 import json
 import os
@@ -12,7 +13,7 @@ import sys
 import tempfile
 from typing import Any, Callable, Optional, Union
 
-from . import source
+from . import dynamic, source
 from .identity import Walk, identity
 from .models import Rows, TorchModel
 from .partitions import Table
@@ -24,6 +25,9 @@ Model = Union[Callable, str, list[str]]
 
 # The script with the code of a study. A name that hides no other module.
 _SCRIPT = "study_code.py"
+
+# Keys of [model] that say what runs. A hyperparameter of such a name is stored in backticks.
+_RESERVED = ("command", "function", "class", "worker", "family", "folder")
 
 # What stands there if only the process that has started the study has the code.
 _ELSEWHERE = '''"""The code of this study lives in the script or notebook that has started it."""
@@ -61,12 +65,14 @@ def run(
 
     Args:
         model: A function of the configuration that returns the objective, a class such as a `TorchModel`, a shell
-            command with `{name}` placeholders, or one or more built-in families, such as "trees".
+            command with `{name}` placeholders, or one or more built-in families, such as "trees" or "auto".
+            Without `space`, a function of a `trial` as written for Optuna.
         data: A path, URL, DataFrame or pair of arrays `(x, y)`. Functions and commands load their own data.
         target: The name or index of the column to predict; for a class, also a list of them.
         space: For each hyperparameter a list of choices, a fixed value, or a range such as
-            `dict(low=1e-4, high=1e-1, scale="log")`.
-        metric: The objective's name, or a list for multi-objective search. Required for functions and commands.
+            `dict(low=1e-4, high=1e-1, scale="log")`. Dicts of these may be nested.
+        metric: The objective's name, or a list for multi-objective search. Required for commands, and for
+            functions with a `space`.
         direction: "maximize" or "minimize", or one per metric. Default: inferred for well-known metrics.
         trials: The number of trials. Default: 20.
         epochs: Epochs per trial; for a function or command, its number of reports. Default: 1 for those, else 10.
@@ -95,7 +101,10 @@ def run(
         "study.seed": seed,
         **{f"resources.{key}": value for key, value in (resources or {}).items()},
     }
-    plan = Plan(name or _usual_name(model, data), space or {}, {**keys, **(settings or {})})
+    keys.update(settings or {})
+    if space is None and "search.space" not in keys and _takes_trial(model, keys["objective.metric"]):
+        keys["search.space"] = "dynamic"
+    plan = Plan(name or _usual_name(model, data), space or {}, keys, _is_code(model))
     plan.set_model(model, is_sent=cluster is not None)
     plan.set_data(data, target)
     study, arguments = plan.prepare(pathlib.Path(folder), cluster)
@@ -125,6 +134,25 @@ def run(
     return study
 
 
+def _is_code(model: Model) -> bool:
+    return callable(model) or isinstance(model, str) and not model.isidentifier()
+
+
+def _takes_trial(model: Model, metric: Any) -> bool:
+    """Whether a function without a space defines its own. With a metric it may also just take an empty config."""
+    if not callable(model) or isinstance(model, type):
+        return False
+    if metric is None:
+        return True
+    try:
+        first = next(iter(inspect.signature(model).parameters.values()), None)
+    except ValueError:
+        return False
+    names = getattr(getattr(model, "__code__", None), "co_names", ())
+    is_named = first is not None and (first.name == "trial" or "Trial" in str(first.annotation))
+    return is_named or any(name in vars(dynamic.Trial) for name in names if name.startswith("suggest_"))
+
+
 def _usual_name(model, data):
     if callable(model):
         name = source.name_of(model)
@@ -138,7 +166,7 @@ def _usual_name(model, data):
 class Plan:
     """A study file, and the files that it needs."""
 
-    def __init__(self, name: str, space: Space, keys: dict[str, Any]):
+    def __init__(self, name: str, space: Space, keys: dict[str, Any], is_code: bool = True):
         self.name = name
         self.files: dict[str, bytes] = {}
         # What runs in copies of this process.
@@ -157,6 +185,8 @@ class Plan:
                 self._table(section)[key] = value
         for parameter, values in space.items():
             values = _plain(values)
+            if is_code and parameter in _RESERVED:
+                parameter = f"`{parameter}`"
             if isinstance(values, (dict, list)):
                 self._table("search").setdefault("space", {})[parameter] = values
             else:
@@ -448,6 +478,10 @@ class Best:
         metrics: All metrics at that epoch.
         test: The metrics on the test set, or None without one.
         config: Its hyperparameters, fixed ones included.
+        attributes: What its function has stored besides metrics: user attributes, returned strings and lists.
+        selection: For built-in models `value` is an optimistic selection score: the best of `candidates` on
+            `rows` rows, with a `standard_error`. None for your own code.
+        ensemble: The trials whose average `predict` and `test` use, this one first.
     """
 
     def __init__(self, study: Study, about: dict[str, Any]):
@@ -459,6 +493,9 @@ class Best:
         self.metrics: dict[str, float] = about["metrics"]
         self.test: Optional[dict[str, float]] = about["test"]
         self.config: dict[str, Any] = about["config"]
+        self.attributes: dict[str, Any] = about.get("attributes", {})
+        self.selection: Optional[dict[str, Any]] = about.get("selection")
+        self.ensemble: list[int] = about.get("ensemble", [self.trial])
 
     @property
     def folder(self) -> pathlib.Path:
@@ -528,7 +565,9 @@ class Best:
         return pandas.read_csv(io.StringIO(answers), dtype=dtype, keep_default_na=False)
 
     def __repr__(self) -> str:
-        return f"{self.metric} {self.value:.4g} by trial {self.trial} with {self.config}"
+        error = (self.selection or {}).get("standard_error")
+        note = f" (selection score{'' if error is None else f', standard error {error:.2g}'})" if self.selection else ""
+        return f"{self.metric} {self.value:.4g}{note} by trial {self.trial} with {self.config}"
 
 
 def _load_class(best: pathlib.Path, project: pathlib.Path, place: str) -> Any:

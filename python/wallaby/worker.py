@@ -19,7 +19,7 @@ if not __package__:
     # This file was started, not imported.
     sys.path[0] = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
-from wallaby import inherit, models, programs, source, units  # noqa: E402
+from wallaby import dynamic, inherit, models, programs, source, units  # noqa: E402
 from wallaby.units import StateLost  # noqa: E402, F401
 
 _PROTOCOL = 1
@@ -29,6 +29,9 @@ _MUCH = 1 << 20
 
 # The file descriptors of what is printed and of errors.
 _PRINTED = (1, 2)
+
+# What a returned dict may hold besides metrics, and arrays.
+_DATA = (str, list, tuple, dict, type(None))
 
 
 def run(code):
@@ -46,8 +49,13 @@ def _call(function):
     if "WALLABY_DONOR" in os.environ:
         if "torch" in sys.modules or any("import torch" in text for _, text in source.local_modules().values()):
             inherit.patch_torch()
-    result = function(json.loads(os.environ["WALLABY_CONFIG"]))
+    is_dynamic = "WALLABY_OBJECTIVES" in os.environ
+    result = dynamic.call(function) if is_dynamic else function(json.loads(os.environ["WALLABY_CONFIG"]))
     returned = programs.numbers(result if isinstance(result, dict) else {os.environ["WALLABY_METRIC"]: result})
+    if isinstance(result, dict):
+        # A model's repr would be no use, and differs between runs.
+        others = {name: it for name, it in result.items() if str(name) not in returned}
+        programs.store({name: it for name, it in others.items() if isinstance(it, _DATA) or hasattr(it, "tolist")})
     multiprocessing = sys.modules.get("multiprocessing")
     for child in multiprocessing.active_children() if multiprocessing else ():
         # Python's exit would wait for it forever.
@@ -223,6 +231,8 @@ def _main():
     place = sys.argv[1]
     sys.argv = [place.rpartition(":")[0]]
     sys.path.insert(1, os.getcwd())
+    if "WALLABY_OBJECTIVES" in os.environ:
+        dynamic.stand_in_for_optuna()
     run(_fork(place) if "WALLABY_FORKS" in os.environ else source.load(place))
 
 

@@ -193,12 +193,31 @@ pub(crate) struct BestTrial {
     /// Its hyperparameters.
     #[schemars(with = "Map<String, Json>")]
     pub(crate) config: Json,
+    /// What its function has stored besides metrics.
+    pub(crate) attributes: Map<String, Json>,
+    /// For built-in models: `objective` is a selection score, and optimistic.
+    pub(crate) selection: Option<Selection>,
+    /// The trials whose average `predict` and `test` use, this one first.
+    pub(crate) ensemble: Vec<u32>,
     /// The local path of its weights file.
     pub(crate) weights: Option<String>,
     /// The hash of that file.
     pub(crate) weights_blake3: Option<String>,
     /// The hash of its checkpoint.
     pub(crate) state_blake3: String,
+}
+
+/// How a best validation score was selected.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Selection {
+    /// It is the best of so many scores.
+    pub(crate) candidates: usize,
+    /// The number of validation rows.
+    pub(crate) rows: u64,
+    /// The number of folds, with cross-validation.
+    pub(crate) folds: Option<usize>,
+    /// The score's standard error over samples of rows; for metrics besides accuracy, once the run has ended.
+    pub(crate) standard_error: Option<f64>,
 }
 
 /// A trial's final state, for comparing runs.

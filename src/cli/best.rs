@@ -36,6 +36,7 @@ fn lines(best: &Json) -> String {
     for (name, value) in best.as_object().into_iter().flatten() {
         match value.as_object() {
             None => text += &format!("{name:<15} {}\n", plain(value)),
+            Some(fields) if fields.is_empty() && name == "attributes" => {}
             Some(fields) => {
                 text += &format!("{name}\n");
                 for (name, value) in fields {

@@ -9,7 +9,7 @@ use crate::run::best_model::kept_test;
 use crate::run::folder::{RunFolder, resume_command};
 use crate::run::open::OpenRun;
 use crate::run::results;
-use wallaby_core::record::{Conclusion, Creation, End, Pause};
+use wallaby_core::record::{Conclusion, End, Pause};
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::unit::Failure;
 
@@ -74,7 +74,8 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
         None => without_best(study),
     };
     let path = folder.path().display();
-    let front = selection(study).unwrap_or_default() + &front(study, folder);
+    let front =
+        selection(study, folder).unwrap_or_default() + &ensemble(study) + &front(study, folder);
     let model = if study.best().is_some() { "best/, " } else { "" };
     format!(
         "{best}; {} units in {took}\n{front}results in {path}: {model}report.html, trials.csv, metrics.csv\n",
@@ -83,23 +84,28 @@ fn summary(folder: &RunFolder, study: &Study) -> String {
 }
 
 /// Warns that the best of several validation scores overstates the model, unless there are test rows.
-fn selection(study: &Study) -> Option<String> {
-    let (Creation { spec, manifest, .. }, (_, best)) = (&study.creation, study.best()?);
-    let scores: usize = study.trials.iter().map(|trial| trial.results.len()).sum();
-    let (metric, rows) = (&spec.objective.metric, manifest.validation.rows);
-    if spec.program.is_some() || manifest.test.is_some() || scores < 2 || rows == 0 {
-        return None;
+fn selection(study: &Study, folder: &RunFolder) -> Option<String> {
+    let selection = results::selection(study, Some(folder))?;
+    study.creation.manifest.test.is_none().then(|| {
+        format!(
+            "a selection score: {}\nit is optimistic; data.test holds out rows for an unbiased score\n",
+            ranking::selection_words(&selection)
+        )
+    })
+}
+
+fn ensemble(study: &Study) -> String {
+    let members: Vec<String> = study.ensemble().iter().map(|(id, _)| id.0.to_string()).collect();
+    let users = if study.creation.manifest.test.is_some() {
+        "predict and the test score average"
+    } else {
+        "predict averages"
+    };
+    if members.len() > 1 {
+        format!("{users} trials {}\n", members.join(", "))
+    } else {
+        String::new()
     }
-    // Agresti and Coull's, which does not vanish when every row is right.
-    let error = (metric == "accuracy").then(|| {
-        let share = (best.value * rows as f64 + 2.0) / (rows as f64 + 4.0);
-        format!(", standard error {:.4}", (share * (1.0 - share) / (rows as f64 + 4.0)).sqrt())
-    });
-    Some(format!(
-        "a selection score: the best of {scores} on {rows} validation rows{}\n\
-         it is optimistic; data.test holds out rows for an unbiased score\n",
-        error.unwrap_or_default()
-    ))
 }
 
 /// With four decimals, unless nobody could read that.

@@ -11,6 +11,7 @@ use clap::Args;
 use wallaby_core::policy::Population;
 use wallaby_core::spec::Spec;
 use wallaby_data::METRICS;
+use wallaby_programs::own_name;
 use wallaby_train::Registry;
 
 /// List, sort and filter a run's trials
@@ -55,7 +56,7 @@ pub(super) fn trials(args: &TrialsArgs, registry: &Registry) -> Outcome {
 fn table(sheet: Sheet, spec: &Spec) -> String {
     let is_metric = |name: &str| METRICS.iter().any(|metric| metric.name == name);
     let is_shown = |name: &String| match name.strip_prefix("config.") {
-        Some(parameter) => spec.search.space.domains.contains_key(parameter),
+        Some(parameter) => spec.search.space.domains.keys().any(|it| own_name(it) == parameter),
         None if name == "from" => Population::of(spec).is_some(),
         None => name != "state" && name != "failure" && (is_about(spec, name) || !is_metric(name)),
     };

@@ -113,6 +113,22 @@ pub(crate) fn one_of(values: &[Value]) -> String {
     values.iter().map(Value::to_string).collect::<Vec<_>>().join(" | ")
 }
 
+/// The rows of a cross-validated study.
+pub(crate) fn folds_words(folds: &wallaby_data::Folds) -> String {
+    let (rows, count) = (folds.blocks.iter().sum::<usize>(), folds.validation().count());
+    format!("{rows} rows in {count} folds{}", if folds.by_time { " by time" } else { "" })
+}
+
+/// `/10` after an epoch's number; nothing if trials report as often as they like.
+pub(crate) fn of_epochs(epochs: u32) -> String {
+    if epochs < *wallaby_core::spec::EPOCHS.end() { format!("/{epochs}") } else { String::new() }
+}
+
+/// ` × 10 epochs` after a number of trials, likewise.
+pub(crate) fn times_epochs(epochs: u32) -> String {
+    if of_epochs(epochs).is_empty() { String::new() } else { format!(" × {epochs} epochs") }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,7 @@
 
 use crate::api::responses::{Checked, Column};
 use crate::format::table::aligned;
-use crate::format::text::listed;
+use crate::format::text::{folds_words, listed, times_epochs};
 use crate::run::advice::doubts;
 use crate::run::code::sources_of;
 use crate::run::launch::{Data, Understood};
@@ -40,10 +40,9 @@ pub(crate) fn data_table(understood: &Understood) -> String {
     let (target, task) =
         (understood.problem.target.as_deref().unwrap_or("no target"), task(&understood.problem));
     let test = if test > 0 { format!(", {test} test rows") } else { String::new() };
-    format!(
-        "{source}\n\n{}\n{task} of {target}: {why}\n{training} training rows, {validation} validation rows{test}\n",
-        aligned(&rows),
-    )
+    let held_out = || format!("{training} training rows, {validation} validation rows");
+    let split = understood.problem.folds.as_ref().map_or_else(held_out, folds_words);
+    format!("{source}\n\n{}\n{task} of {target}: {why}\n{split}{test}\n", aligned(&rows),)
 }
 
 /// The same for programs, with what is searched.
@@ -168,14 +167,19 @@ fn merged(columns: Vec<ColumnSummary>) -> Vec<ColumnSummary> {
 pub(crate) fn search_line(understood: &Understood) -> String {
     let spec = &understood.spec;
     let partitions = understood.data.partitions();
-    let names: Vec<&str> = spec.search.space.domains.keys().map(String::as_str).collect();
+    let names: Vec<&str> =
+        spec.search.space.domains.keys().map(|it| wallaby_programs::own_name(it)).collect();
     format!(
-        "{} trials of {} × {} epochs over {}; {}; searched: {}",
+        "{} trials of {}{} over {}; {}; searched: {}",
         spec.trials_max(),
         spec.models.families().collect::<Vec<_>>().join(" or "),
-        spec.budget.epochs,
+        times_epochs(spec.budget.epochs),
         counted(partitions as u64, "partition", "partitions"),
         search_words(spec),
-        if names.is_empty() { "nothing".to_owned() } else { names.join(", ") },
+        match names.is_empty() {
+            true if spec.dynamic().is_some() => "what the function suggests".to_owned(),
+            true => "nothing".to_owned(),
+            false => names.join(", "),
+        },
     )
 }

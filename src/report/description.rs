@@ -6,7 +6,8 @@ use crate::error::Error;
 use crate::format::moment;
 use crate::format::table::aligned;
 use crate::format::text::{
-    bytes_text, domain_text, duration, end_word, number, numerics_text, one_of,
+    bytes_text, domain_text, duration, end_word, folds_words, number, numerics_text, one_of,
+    times_epochs,
 };
 use crate::report::progress::problem_lines;
 use crate::report::ranking::without_best;
@@ -26,6 +27,7 @@ use wallaby_core::spec::SamplerKind;
 use wallaby_core::study::Phase;
 use wallaby_core::value::Config;
 use wallaby_data::Task;
+use wallaby_programs::own_name;
 
 /// A run with its facts.
 pub(crate) struct Description<'a> {
@@ -113,9 +115,9 @@ impl<'a> Description<'a> {
 
     fn trials_text(&self) -> String {
         let ends = self.ends().into_iter().map(|(word, count)| format!("{count} {word}"));
-        let epochs = self.recorded.study.creation.spec.budget.epochs;
+        let epochs = times_epochs(self.recorded.study.creation.spec.budget.epochs);
         let ends = ends.collect::<Vec<_>>().join(", ");
-        format!("{} × {epochs} epochs: {ends}", self.progress.trials)
+        format!("{}{epochs}: {ends}", self.progress.trials)
     }
 
     fn data_text(&self) -> String {
@@ -129,6 +131,9 @@ impl<'a> Description<'a> {
                 return shards::summary(manifest).unwrap_or("loaded by your code".to_owned());
             }
         };
+        if let Some(folds) = &self.facts.problem.folds {
+            return format!("{}, {} features, {task}", folds_words(folds), self.facts.features());
+        }
         format!(
             "{rows} training rows in {} partitions, {} validation rows, {} features, {task}",
             manifest.partitions.len(),
@@ -158,7 +163,7 @@ impl<'a> Description<'a> {
         let line = |(name, domain): (&String, &Domain)| {
             let conditions = space.conditions.get(name).into_iter().flatten().map(condition_text);
             let conditions: String = conditions.collect();
-            format!("{name}: {}{conditions}", domain_text(domain))
+            format!("{}: {}{conditions}", own_name(name), domain_text(domain))
         };
         let limits = space.constraints.iter().map(ToString::to_string);
         let heads = std::iter::once("space").chain(std::iter::repeat(""));
@@ -170,8 +175,9 @@ impl<'a> Description<'a> {
         let importance = self.recorded.study.importance().unwrap_or_default();
         let mut shares: Vec<(&str, f64)> = importance.into_iter().collect();
         shares.sort_by(|(_, a), (_, b)| b.total_cmp(a));
-        let lines =
-            shares.into_iter().map(|(name, share)| format!("{:3.0}% {name}", 100.0 * share));
+        let lines = shares
+            .into_iter()
+            .map(|(name, share)| format!("{:3.0}% {}", 100.0 * share, own_name(name)));
         std::iter::once("importance").chain(std::iter::repeat("")).zip(lines).collect()
     }
 

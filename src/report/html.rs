@@ -13,7 +13,9 @@ mod trials;
 mod units;
 mod view;
 
+use crate::report::ranking::selection_words;
 use crate::run::recorded::Facts;
+use crate::run::results::selection;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -74,9 +76,12 @@ pub(crate) struct Content {
     other_results: Vec<ObjectiveResults>,
     /// The trial budget.
     trials_max: u64,
-    epochs: u32,
+    /// `None` if trials report as often as they like.
+    epochs: Option<u32>,
     facts: Vec<Fact>,
     best: Option<Best>,
+    /// How the best score of a built-in model was selected.
+    selection: Option<String>,
     parameters: Vec<Axis>,
     /// How much each parameter matters, if the results tell.
     importance: Option<Vec<Option<f64>>>,
@@ -137,9 +142,10 @@ pub(crate) fn content(
         others: spec.others.iter().map(goal).collect(),
         other_results: spec.others.iter().map(|it| ObjectiveResults::of(study, it)).collect(),
         trials_max: study.trials_max(),
-        epochs: spec.budget.epochs,
+        epochs: spec.epochs(),
         facts: facts::facts(study, facts, units.slots().len()),
         best: facts::best(study),
+        selection: selection(study, None).as_ref().map(selection_words),
         parameters: parameters::axes(study),
         importance: study.importance().map(|shares| shares.into_values().map(short).collect()),
         trials: Trials::of(study, past, view),

@@ -60,6 +60,7 @@ fn failed(trial: u32, index: u32) -> Record {
     let fence = Fence { term: Term(1), attempt: 1 };
     let failure = Failure::Panicked("a < b".to_owned());
     Record::UnitFailed {
+        annotations: None,
         unit: unit(trial, train()),
         fence,
         slot,

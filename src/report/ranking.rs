@@ -1,18 +1,20 @@
 //! The ranking of a study's trials: as a table for people, as sheets for programs.
 
+use crate::api::responses::Selection;
 use crate::format::sheet::{Cell, Sheet};
 use crate::format::table::{aligned, fitting};
 use crate::format::text::{end_word, number};
-use crate::run::results::best_result;
+use crate::run::results::{attributes, best_result};
 use schemars::{Schema, SchemaGenerator, json_schema};
-use std::collections::BTreeSet;
+use serde_json::Value as Json;
+use std::collections::{BTreeMap, BTreeSet};
 use wallaby_core::ids::TrialId;
 use wallaby_core::record::End;
 use wallaby_core::spec::Spec;
 use wallaby_core::study::Study;
 use wallaby_core::trial::{EpochResult, Trial};
 use wallaby_core::value::{Config, Value};
-use wallaby_train::program::is_about_program;
+use wallaby_programs::{is_about_program, own_name, value_of_json};
 
 /// How many trials the table shows.
 const ROWS_MAX: usize = 20;
@@ -27,7 +29,7 @@ pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     let searched: Vec<&str> =
         study.creation.spec.search.space.domains.keys().map(String::as_str).collect();
     let mut head = vec!["rank", "trial", objective.metric.as_str(), "epoch", "end"];
-    head.extend(&searched);
+    head.extend(searched.iter().map(|name| own_name(name)));
     let ranking = study.ranking();
     let over_limits = |trial: &&Trial| trial.best.is_none() && !trial.results.is_empty();
     let is_any_over = ranking.iter().take(ROWS_MAX).any(over_limits);
@@ -86,10 +88,14 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> Sheet {
             .map(str::to_owned)
             .into();
     columns.extend(metrics.iter().cloned());
-    columns.extend(names.iter().map(|name| format!("config.{name}")));
+    columns.extend(names.iter().map(|name| format!("config.{}", own_name(name))));
+    let stored: BTreeSet<&String> =
+        study.trials.iter().flat_map(|it| it.attributes.keys()).collect();
+    columns.extend(stored.iter().map(|name| format!("attribute.{name}")));
     columns.extend(["state", "failure"].map(str::to_owned));
     let ranking = study.ranking().into_iter().enumerate();
-    let rows = ranking.map(|(at, trial)| cells(at + 1, trial, &metrics, &names)).collect();
+    let rows =
+        ranking.map(|(at, trial)| cells(at + 1, trial, &metrics, [&names, &stored])).collect();
     Sheet { columns, rows }
 }
 
@@ -97,7 +103,7 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> Sheet {
 pub(crate) fn trials_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "array", "items": {
         "title": "Trial",
-        "description": "Also has each metric of its best epoch, and `config.NAME` for each parameter",
+        "description": "Also has each metric of its best epoch, `config.NAME` for each parameter, and `attribute.NAME` for each attribute",
         "type": "object",
         "properties": {
             "rank": {"type": "integer"},
@@ -128,7 +134,12 @@ pub(crate) fn front(study: &Study, metrics: &[&str]) -> Sheet {
     sheet
 }
 
-fn cells(rank: usize, trial: &Trial, metrics: &[String], names: &BTreeSet<&String>) -> Vec<Cell> {
+fn cells(
+    rank: usize,
+    trial: &Trial,
+    metrics: &[String],
+    [names, stored]: [&BTreeSet<&String>; 2],
+) -> Vec<Cell> {
     let best = best_result(trial);
     let mut cells = vec![
         whole(rank),
@@ -141,6 +152,8 @@ fn cells(rank: usize, trial: &Trial, metrics: &[String], names: &BTreeSet<&Strin
     ];
     cells.extend(metrics.iter().map(|name| best.and_then(|result| metric(result, name))));
     cells.extend(names.iter().map(|name| trial.config.get(*name).cloned()));
+    let own: BTreeMap<&String, Json> = attributes(trial).collect();
+    cells.extend(stored.iter().map(|name| own.get(name).map(value_of_json)));
     cells.push(trial.last_state.map(|state| Value::Text(state.to_string())));
     cells.push(match &trial.end {
         Some(End::Failed(failure)) => Some(Value::Text(failure.to_string())),
@@ -172,6 +185,18 @@ pub(crate) fn without_best(study: &Study) -> String {
     }
     let limits: Vec<String> = spec.limits.iter().map(ToString::to_string).collect();
     format!("no trial satisfies objective.limits ({})", limits.join(", "))
+}
+
+/// How a best score was selected, and how uncertain it is.
+pub(crate) fn selection_words(selection: &Selection) -> String {
+    let Selection { candidates, rows, folds, standard_error } = selection;
+    let rows = match folds {
+        Some(folds) => format!("{rows} rows in {folds} folds"),
+        None => format!("{rows} validation rows"),
+    };
+    let shown = |it: f64| if (1e-3..1.0).contains(&it) { format!("{it:.4}") } else { number(it) };
+    let error = standard_error.map(|it| format!(", standard error {}", shown(it)));
+    format!("the best of {candidates} on {rows}{}", error.unwrap_or_default())
 }
 
 /// Whether people who look at a study want to see this metric.

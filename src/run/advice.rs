@@ -27,7 +27,7 @@ pub(crate) fn doubts(understood: &Understood) -> Vec<String> {
 /// A search without anything to search.
 fn idle(understood: &Understood) -> Option<String> {
     let (space, trials) = (&understood.spec.search.space, understood.spec.trials_max());
-    (space.domains.is_empty() && trials > 1).then(|| {
+    (space.domains.is_empty() && trials > 1 && understood.spec.dynamic().is_none()).then(|| {
         format!(
             "search.space is empty: all {trials} trials have the same settings, and differ by their \
              random numbers alone"

@@ -13,44 +13,46 @@ use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
 use wallaby_core::trial::Best;
 
-/// The state of the best epoch of the best trial; `None` while no epoch is validated. `warn` is
-/// told if it has to be trained again.
+/// The trials of [`Study::ensemble`] with their states; none while no epoch is validated. `warn` is
+/// told if one has to be trained again.
 ///
 /// # Errors
-/// It is in no store and cannot be trained again, for example for want of data.
-pub(crate) async fn best_state(
+/// One is in no store and cannot be trained again, for example for want of data.
+pub(crate) async fn best_states(
     run: &OpenRun,
     study: &Study,
     warn: impl Fn(&str),
-) -> Result<Option<Digest>, Error> {
-    let Some((trial, best)) = study.best() else { return Ok(None) };
-    let lost = match stored(&run.blobs, best)? {
-        Ok(state) => return Ok(Some(state)),
-        Err(lost) => lost,
-    };
-    warn(&format!("{lost}; {trial} is trained again from the journal"));
-    let bench = Arc::new(run.workbench()?);
-    train_again(&bench, run.entries().await?, study, trial, lost).map(Some)
+) -> Result<Vec<(TrialId, Digest)>, Error> {
+    let mut states = Vec::new();
+    for (trial, best) in study.ensemble() {
+        if let Err(lost) = stored(&run.blobs, best)? {
+            warn(&format!("{lost}; {trial} is trained again from the journal"));
+            train_again(&Arc::new(run.workbench()?), run.entries().await?, study, trial, lost)?;
+        }
+        states.push((trial, best.state));
+    }
+    Ok(states)
 }
 
-/// As [`best_state`], of a run that is not under way, with the trial's number.
+/// As [`best_states`], of a run that is not under way.
 ///
 /// # Errors
 /// Also if no trial has a result.
-pub(crate) fn recorded_best_state(
+pub(crate) fn recorded_best_states(
     recorded: &Recorded,
     workbench: &Arc<Workbench>,
     warn: impl Fn(&str),
-) -> Result<(TrialId, Digest), Error> {
+) -> Result<Vec<(TrialId, Digest)>, Error> {
     let (run, why) = (recorded.title().into(), String::new());
-    let (trial, _) = recorded.study.best().ok_or(Error::NoResult { run, why })?;
-    Ok((trial, recorded_state(recorded, workbench, trial, warn)?))
+    recorded.study.best().ok_or(Error::NoResult { run, why })?;
+    let state = |(trial, _)| Ok((trial, recorded_state(recorded, workbench, trial, &warn)?));
+    recorded.study.ensemble().into_iter().map(state).collect()
 }
 
 /// The state of a trial at its best epoch, of a run that is not under way.
 ///
 /// # Errors
-/// As [`best_state`]; also if the trial has no result.
+/// As [`best_states`]; also if the trial has no result.
 pub(crate) fn recorded_state(
     recorded: &Recorded,
     workbench: &Arc<Workbench>,

@@ -197,7 +197,13 @@ pub(crate) fn understand_by(
     let (problem, remarks, data) = match &file.data.layout {
         _ if file.data.is_absent() => (own, Vec::new(), Data::Absent),
         Layout::Preprocessed => {
-            let plan = source.plan(tell).map_err(|error| blamed(&file, error))?;
+            let plan = source.plan(Arc::clone(&tell)).map_err(|error| blamed(&file, error))?;
+            let [training, validation, _] = plan.rows();
+            if let Some(file) =
+                file.resolved(&plan.problem, training + validation).map_err(Error::Mistakes)?
+            {
+                return understand_by(file, tell, find);
+            }
             (plan.problem.clone(), plan.remarks.clone(), Data::Preprocessed(plan.into()))
         }
         Layout::Raw(raw) => {
@@ -219,13 +225,15 @@ pub(crate) fn understand_with(
     other: &Creation,
     registry: &Registry,
 ) -> Result<Understood, Error> {
-    let name = &other.spec.name;
+    let (name, Facts { problem, transform, table, .. }) = (&other.spec.name, facts_of(other)?);
+    let held_out = problem.folds.is_none().then_some(&other.manifest.validation);
+    let rows: u64 = other.manifest.partitions.iter().chain(held_out).map(|it| it.rows).sum();
+    let file = file.resolved(&problem, rows as usize).map_err(Error::Mistakes)?.unwrap_or(file);
     let theirs = StudyFile::parse(&other.document, "study.json", &[], &registry.declared());
     if let Some(key) = file.data.difference(&theirs.map_err(Error::Mistakes)?.data) {
         let why = format!("expected the same as in {name}, whose data is used");
         return Err(Error::Unfit(format!("data.{key}: {why}")));
     }
-    let Facts { problem, transform, table, .. } = facts_of(other)?;
     let facts = Facts { table, ..Facts::new(problem.clone(), transform) };
     let data = Data::Reused((other.manifest.clone(), facts).into());
     let spec = file.spec(&problem).map_err(Error::Mistakes)?;

@@ -4,7 +4,7 @@
 use crate::error::Error;
 use crate::format::sheet::{CsvWriter, Formulas};
 use crate::run::best_model::BestModel;
-use crate::run::best_state::recorded_best_state;
+use crate::run::best_state::recorded_best_states;
 use crate::run::launch::workbench;
 use crate::run::recorded::{Facts, Recorded};
 use crate::study_file::Layout;
@@ -113,8 +113,8 @@ pub(crate) fn predict(
         recorded.bring_best()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
         let bench = Arc::new(workbench(&recorded.study.creation, &file, &facts, blobs, registry)?);
-        let (trial, state) = recorded_best_state(recorded, &bench, &warn)?;
-        BestModel { study: &recorded.study, bench: &bench, trial, state }.predict(rows, table)
+        let members = recorded_best_states(recorded, &bench, &warn)?;
+        BestModel { study: &recorded.study, bench: &bench, members }.predict(rows, table)
     };
     if let Some(schema) = &facts.table {
         let RawRows { partition, rows, kept } = data.read_raw(&file.data.spec, schema, keep)?;

@@ -307,8 +307,8 @@ impl Recorded {
     /// # Errors
     /// No answer. That it is on no node is none: it can be made again.
     pub(crate) fn bring_best(&self) -> Result<(), Error> {
-        let best = self.study.best().map(|(_, best)| best.state);
-        self.bring(best.into_iter().chain(self.study.creation.manifest.code.map(|it| it.digest)))
+        let best = self.study.ensemble().into_iter().map(|(_, best)| best.state);
+        self.bring(best.chain(self.study.creation.manifest.code.map(|it| it.digest)))
     }
 
     /// Brings the data here, if it is elsewhere.

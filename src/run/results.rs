@@ -1,11 +1,11 @@
 //! What a run leaves in its folder: the best model, and its description.
 
-use crate::api::responses::BestTrial;
+use crate::api::responses::{BestTrial, Selection};
 use crate::error::Error;
 use crate::format::json;
-use crate::run::best_model::kept_test;
+use crate::run::best_model::{kept_standard_error, kept_test};
 use crate::run::folder::RunFolder;
-use crate::run::recorded::Facts;
+use crate::run::recorded::{Facts, facts_of};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -16,12 +16,12 @@ use wallaby_core::study::Study;
 use wallaby_core::trial::{EpochResult, Trial};
 use wallaby_programs::checkpoint::Checkpoint;
 use wallaby_programs::project::archive;
-use wallaby_train::program::{FOLDER, is_about_program};
+use wallaby_programs::{FOLDER, hyperparameters};
 use wallaby_train::{described_with, exported, kept_files};
 
 /// What the best model's file may be called: its end tells the form.
-pub(crate) const MODELS: [&str; 3] =
-    ["best/model.safetensors", "best/model.json", "best/model.state"];
+pub(crate) const MODELS: [&str; 4] =
+    ["best/model.safetensors", "best/model.json", "best/model.state", "best/model.tar"];
 const CONFIG: &str = "best/config.json";
 /// The folder of the best model.
 pub(crate) const BEST: &str = "best";
@@ -107,9 +107,6 @@ pub(crate) fn best_trial(
     let (id, best) = study.best()?;
     let trial = study.trial(id)?;
     let spec = &study.creation.spec;
-    // Whoever passes it on wants what a program was given.
-    let mut config = trial.config.clone();
-    config.retain(|name, _| !is_about_program(&trial.config, name));
     Some(BestTrial {
         study: spec.name.clone(),
         trial: id.0,
@@ -120,11 +117,42 @@ pub(crate) fn best_trial(
         metrics: best_result(trial).map(|result| result.metrics.clone()),
         test: kept_test(folder),
         family: family_of(&trial.config).map(str::to_owned),
-        config: json::config(&config),
+        // Whoever passes it on wants what a program was given.
+        config: hyperparameters(&trial.config),
+        attributes: attributes(trial).map(|(name, value)| (name.clone(), value)).collect(),
+        selection: selection(study, Some(folder)),
+        ensemble: study.ensemble().iter().map(|(id, _)| id.0).collect(),
         weights: model_file(folder).map(|path| path.display().to_string()),
         weights_blake3: weights.map(|digest| digest.to_string()),
         state_blake3: best.state.to_string(),
     })
+}
+
+/// What a trial's function has stored besides metrics.
+pub(crate) fn attributes(trial: &Trial) -> impl Iterator<Item = (&String, Json)> {
+    trial
+        .attributes
+        .iter()
+        .map(|(name, text)| (name, serde_json::from_str(text).unwrap_or_default()))
+}
+
+/// How the best score of a built-in model was selected; `None` if there was no choice.
+pub(crate) fn selection(study: &Study, folder: Option<&RunFolder>) -> Option<Selection> {
+    let (creation, (_, best)) = (&study.creation, study.best()?);
+    let candidates: usize = study.trials.iter().map(|trial| trial.results.len()).sum();
+    if creation.spec.program.is_some() || candidates < 2 {
+        return None;
+    }
+    let folds = facts_of(creation).ok().and_then(|facts| facts.problem.folds);
+    let rows = folds.as_ref().map_or(creation.manifest.validation.rows, |it| it.rows() as u64);
+    // Agresti and Coull's, which does not vanish when every row is right.
+    let of_accuracy = (creation.spec.objective.metric == "accuracy").then(|| {
+        let share = (best.value * rows as f64 + 2.0) / (rows as f64 + 4.0);
+        (share * (1.0 - share) / (rows as f64 + 4.0)).sqrt()
+    });
+    let standard_error = of_accuracy.or_else(|| kept_standard_error(folder?, best.state));
+    let folds = folds.map(|it| it.validation().count());
+    Some(Selection { candidates, rows, folds, standard_error })
 }
 
 /// The best trial, with all that another program needs to use its weights.

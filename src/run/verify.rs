@@ -218,6 +218,9 @@ impl Verifier {
                 }
                 Err(failure) => return Err(Error::NotRedone { unit, failure }),
             };
+        if let Some(failure) = program.as_ref().and_then(|it| it.failure.as_ref()) {
+            return Ok(Some(format!("{unit}: {failure}")));
+        }
         let expected = commit.output.state;
         if state != expected {
             return Ok(Some(format!("{unit}: state {state}, journaled {expected}")));

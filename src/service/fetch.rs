@@ -7,7 +7,7 @@ use crate::cluster::{Client, ClusterError, RemoteStudy};
 use crate::error::Error;
 use crate::report::files::{write_report, write_tables};
 use crate::run::best_model::BestModel;
-use crate::run::best_state::recorded_best_state;
+use crate::run::best_state::recorded_best_states;
 use crate::run::folder::{About, FolderError, Lock, RunFolder};
 use crate::run::launch::{THIS_NODE, workbench};
 use crate::run::open::{THE_STUDY, require_ours};
@@ -172,10 +172,11 @@ fn leave_results(
         let file = recorded.study_file(registry)?;
         let blobs = Arc::new(BlobStore::open(&folder.blobs())?);
         let bench = Arc::new(workbench(&study.creation, &file, &facts, blobs, registry)?);
-        let (trial, state) = recorded_best_state(&recorded, &bench, &warn)?;
+        let members = recorded_best_states(&recorded, &bench, &warn)?;
+        let state = members[0].1;
         if ended {
-            let model = BestModel { study, bench: &bench, trial, state };
-            model.keep_test(folder).unwrap_or_else(|error| warn(&error.to_string()));
+            let model = BestModel { study, bench: &bench, members };
+            model.keep_scores(folder).unwrap_or_else(|error| warn(&error.to_string()));
         }
         write_best(folder, study, &facts, state, &bench.blobs)?;
     }

@@ -18,6 +18,7 @@ use wallaby_core::record::Record;
 use wallaby_core::resources::{Capacity, Request};
 use wallaby_core::spec::PolicyKind;
 use wallaby_data::Tell;
+use wallaby_programs::{NESTED, own_name};
 use wallaby_train::DeviceKind;
 
 /// For how long the nodes of a cluster that is being started may not answer yet.
@@ -67,6 +68,19 @@ impl Service {
         }
         let find_shards = |file: &StudyFile| self.find_shards(file, !stored.is_empty());
         let understood = self.analyse(file, options.data_of.as_deref(), tell, &find_shards)?;
+        let (spec, has_folds) = (&understood.spec, understood.problem.folds.is_some());
+        let is_nested = spec.models.0.iter().any(|model| model.contains_key(NESTED));
+        let is_renamed = spec.search.space.domains.keys().any(|name| own_name(name) != name);
+        let is_new = has_folds || spec.average.is_some() || spec.search.prunes_by_front.is_some();
+        if (is_new || is_nested || is_renamed || understood.file.is_dynamic())
+            && stored.is_empty()
+            && block_on(client.protocol())? < 3
+        {
+            let why = "folds, ensembles, pruning by several objectives, and nested or dynamic spaces need this release on every node";
+            return Err(Error::Usage(format!(
+                "{why}: finish the upgrade, or remove the old members"
+            )));
+        }
         let understood = understood.with_snapshot(&[&client.config().secret_file])?;
         // Whatever device computes there, this much is in the node's memory.
         if let Some(node) = smallest(&nodes)

@@ -6,7 +6,7 @@ use crate::report::idle_slots;
 use crate::report::observer::Observer;
 use crate::report::progress::{All, MetricsFile, Progress, Running, Surroundings};
 use crate::run::best_model::BestModel;
-use crate::run::best_state::best_state;
+use crate::run::best_state::best_states;
 use crate::run::code::resources;
 use crate::run::folder::{Lock, RunFolder, TENSORBOARD};
 use crate::run::launch::Prepared;
@@ -210,11 +210,11 @@ async fn leave_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
 
 async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
     files::write_tables(&run.folder, study, &run.facts)?;
-    if let Some(state) = best_state(run, study, report).await? {
-        if let (Phase::Ended(_), Some((trial, _))) = (&study.phase, study.best()) {
-            let bench = run.workbench()?;
-            let model = BestModel { study, bench: &bench, trial, state };
-            model.keep_test(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
+    let members = best_states(run, study, report).await?;
+    if let Some(&(_, state)) = members.first() {
+        if matches!(study.phase, Phase::Ended(_)) {
+            let model = BestModel { study, bench: &run.workbench()?, members };
+            model.keep_scores(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
         }
         results::write_best(&run.folder, study, &run.facts, state, &run.blobs)?;
     }

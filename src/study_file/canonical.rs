@@ -3,6 +3,7 @@
 
 use super::StudyFile;
 use super::domains::SCALES;
+use super::dynamic::DYNAMIC;
 use super::field::word_for;
 use super::lag::{INPUTS, RULES, SLOTS};
 use super::objective_section::{DIRECTIONS, RANKINGS};
@@ -93,7 +94,14 @@ struct Search<'a> {
     constraints: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     mutable: Option<Vec<&'a String>>,
-    space: BTreeMap<&'a str, Searched<'a>>,
+    space: Space<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Space<'a> {
+    Declared(BTreeMap<&'a str, Searched<'a>>),
+    Dynamic(&'static str),
 }
 
 #[derive(Serialize)]
@@ -142,6 +150,8 @@ struct Objective {
     epoch: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     keep: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    average: Option<u32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pattern: Vec<String>,
 }
@@ -197,13 +207,20 @@ impl<'a> Study<'a> {
         let seconds = |seconds: u64| format!("{seconds}s");
         let program = file.program.as_ref();
         let [resources, code] = program.map(|it| it.canonical()).unwrap_or_default();
+        let mut search =
+            Search::of(&file.search, &file.known, file.budget.epochs, program.is_some());
+        if let Some(dynamic) = program.and_then(|it| it.spec.dynamic.as_ref()) {
+            search.space = Space::Dynamic(DYNAMIC);
+            search.sampler =
+                if dynamic.chooses_sampler { word_for(SAMPLERS, &None) } else { search.sampler };
+        }
         Self {
             resources,
             code,
             study: Name { name: &file.name, seed: file.seed },
             data: file.data.canonical(),
             model: parameters.collect(),
-            search: Search::of(&file.search, &file.known, file.budget.epochs, program.is_some()),
+            search,
             objective: Objective::of(file),
             budget: Budget {
                 trials: file.budget.trials,
@@ -272,7 +289,7 @@ impl<'a> Search<'a> {
             known,
             constraints: texts(&search.space.constraints),
             mutable: mutates.then(|| mutable.collect()),
-            space: space.collect(),
+            space: Space::Declared(space.collect()),
         }
     }
 }
@@ -291,6 +308,7 @@ impl Objective {
             limits: texts(&section.limits),
             epoch: section.epoch.map(|it| word_for(RANKINGS, &it)),
             keep: section.keep,
+            average: section.average,
             pattern: file.program.iter().flat_map(|it| it.spec.patterns.clone()).collect(),
         }
     }
@@ -301,6 +319,7 @@ impl Objective {
             && self.limits.is_empty()
             && self.epoch.is_none()
             && self.keep.is_none()
+            && self.average.is_none()
     }
 }
 

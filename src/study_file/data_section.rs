@@ -36,6 +36,7 @@ const SIDE_MAX: u32 = 4_096;
 const STEPS_MAX: u32 = 10_000;
 
 const REPLICAS_MAX: u32 = 16;
+const FOLDS_MAX: u32 = 100;
 
 /// The data of a study.
 #[derive(Debug, Clone, PartialEq)]
@@ -196,6 +197,7 @@ pub(super) fn check(
         scalings,
         rare,
         partitions,
+        folds: folds(&section, is_class, report),
         window,
         horizon,
         ..DataSpec::of(source)
@@ -210,6 +212,20 @@ pub(super) fn check(
     }
     let replicas = section.get("replicas").and_then(|field| field.whole(1..=REPLICAS_MAX, report));
     DataSection { spec, layout, replicas, given: given(&section) }
+}
+
+fn folds(section: &Section<'_>, is_class: bool, report: &mut Report) -> Option<u32> {
+    let field = section.get("folds")?;
+    let folds = field.whole(2..=FOLDS_MAX, report)?;
+    if is_class {
+        field.wrong("expected it only with built-in models", report);
+    }
+    let is_one = |it: &Field<'_>| it.node.content == Content::Int(1);
+    let others = [section.get("validation"), section.get("partitions").filter(|it| !is_one(it))];
+    for other in others.into_iter().flatten() {
+        other.remark("conflicts with data.folds, which uses all rows in one partition; expected only one of the two", report);
+    }
+    Some(folds)
 }
 
 fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {

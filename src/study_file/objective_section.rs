@@ -41,6 +41,7 @@ pub struct ObjectiveSection {
     /// The ranking, if it is stated.
     pub(crate) epoch: Option<Option<Ranking>>,
     pub(super) keep: Option<u32>,
+    pub(super) average: Option<u32>,
     /// Whether the model may report metrics of its own.
     pub(super) is_open: bool,
     /// Where the metrics and the limits stand, for mistakes found after the data has been read.
@@ -95,7 +96,12 @@ impl ObjectiveSection {
         }
     }
 
-    fn objectives(&self) -> Vec<Objective> {
+    /// An ensemble chooses among more trials than it has members.
+    pub(super) fn kept(&self) -> Option<u32> {
+        self.keep.or(self.average.filter(|it| *it > 1).map(|members| 4 * members))
+    }
+
+    pub(super) fn objectives(&self) -> Vec<Objective> {
         let objective = |(at, metric): (usize, &String)| {
             let own = usual_direction(metric).unwrap_or(Direction::Minimize);
             let direction = self.directions.get(at).copied().unwrap_or(own);
@@ -147,7 +153,14 @@ pub(super) fn check(
     let limits = limits.map_or_else(Vec::new, |it| constraints::check(&it, known, report));
     let epoch = section.get("epoch").and_then(|field| field.word(RANKINGS, report));
     let keep = section.get("keep").and_then(|field| field.whole(1..=KEEP_MAX, report));
-    let objective = ObjectiveSection { metrics, directions, limits, epoch, keep, is_open, origins };
+    let average = section.get("average").and_then(|field| {
+        if is_open {
+            field.wrong("expected it only with built-in models", report);
+        }
+        field.whole(1..=keep.unwrap_or(KEEP_MAX / 4), report)
+    });
+    let objective =
+        ObjectiveSection { metrics, directions, limits, epoch, keep, average, is_open, origins };
     check_lengths(&objective, metric.as_ref(), direction.as_ref(), report);
     if is_program {
         section.require("metric", expected, report);

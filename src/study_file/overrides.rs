@@ -64,6 +64,29 @@ pub(super) fn inner<'a>(table: &'a Table, path: &[&str]) -> Option<&'a Table> {
     })
 }
 
+pub(super) fn inner_mut<'a>(table: &'a mut Table, path: &[&str]) -> Option<&'a mut Table> {
+    path.iter().try_fold(table, |table, key| match &mut table.get_mut(*key)?.content {
+        Content::Table(inner) => Some(inner),
+        _ => None,
+    })
+}
+
+/// Gives a dotted key a value, written as in TOML.
+pub(super) fn replace(root: &mut Table, key: &str, value: &str) {
+    let node = Node { origin: Origin::File, ..toml_tree::parse_override(value) };
+    set(root, &key.split('.').collect::<Vec<_>>(), node);
+}
+
+/// The same, unless the key is set or the way to it is blocked by something else than a table.
+pub(super) fn set_default(root: &mut Table, key: &str, value: &str) {
+    let path: Vec<&str> = key.split('.').collect();
+    let is_missing =
+        |at: usize| inner(root, &path[..at]).is_some_and(|it| !it.contains_key(path[at]));
+    if (0..path.len()).any(is_missing) {
+        replace(root, key, value);
+    }
+}
+
 fn remove(table: &mut Table, path: &[&str], name: &str) {
     let [key, rest @ ..] = path else {
         table.remove(name);

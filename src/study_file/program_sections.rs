@@ -59,6 +59,7 @@ pub(super) fn check(
         patterns: patterns.unwrap_or_default(),
         grace_seconds,
         keeps_slots,
+        dynamic: None,
     };
     Some(ProgramSections { kind: kind?, spec, rules: Rules { include, exclude }, snapshot })
 }

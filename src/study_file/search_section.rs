@@ -2,6 +2,7 @@
 
 use super::constraints;
 use super::domains;
+use super::dynamic;
 use super::field::{Field, Words};
 use super::lag;
 use super::model_section::{ModelSection, accepted, find, value_of};
@@ -15,7 +16,7 @@ use wallaby_core::parameter::default_space;
 use wallaby_core::space::{Domain, Space};
 use wallaby_core::spec::{Budget, CONCURRENCY, EPOCHS, PolicyKind, SamplerKind, Search};
 use wallaby_core::value::Config;
-use wallaby_programs::RESUMES;
+use wallaby_programs::{RESUMES, own_name, stored_name};
 
 /// The words for samplers; `auto` chooses one.
 pub(super) const SAMPLERS: &Words<Option<SamplerKind>> = &[
@@ -37,7 +38,7 @@ pub(super) fn sampler(section: &Section<'_>, report: &mut Report) -> Option<Samp
 /// The rest of the section.
 pub(super) fn check(
     section: &Section<'_>,
-    sampler: Option<SamplerKind>,
+    (sampler, is_dynamic): (Option<SamplerKind>, bool),
     model: &ModelSection<'_>,
     budget: &Budget,
     report: &mut Report,
@@ -47,10 +48,11 @@ pub(super) fn check(
     let policy = section.get("policy").and_then(|it| policy_section::check(&it, extent, report));
     let policy = policy.unwrap_or(PolicyKind::None);
     let mut space = match section.get("space") {
+        _ if is_dynamic => Space::default(),
         Some(field) => domains::check(&field, model, sampler, report),
         None => usual_space(model),
     };
-    if let Some(field) = section.get("constraints") {
+    if let Some(field) = section.get("constraints").filter(|_| !is_dynamic) {
         let names = model.parameters.iter().flatten().map(|parameter| parameter.name);
         // A program has parameters that nobody has declared.
         let names = names.chain(space.domains.keys().map(String::as_str));
@@ -85,16 +87,21 @@ pub(super) fn check(
         }
     };
     let mut search = Search {
-        sampler: sampler.unwrap_or_else(|| SamplerKind::fit_for(&space, policy, trials)),
+        sampler: sampler
+            .or(is_dynamic.then_some(SamplerKind::Tpe))
+            .unwrap_or_else(|| SamplerKind::fit_for(&space, policy, trials)),
         policy,
         patience: whole("patience", EPOCHS, report),
         concurrency: whole("concurrency", CONCURRENCY, report),
         shaping,
-        first: section
-            .get("first")
-            .map_or_else(Vec::new, |field| first(&field, model, &space, report)),
+        first: section.get("first").map_or_else(Vec::new, |field| {
+            first(&field, model, (!is_dynamic).then_some(&space), report)
+        }),
         ..Search::new(space)
     };
+    if is_dynamic {
+        dynamic::check(section, &search, (model.program(), budget.epochs), report);
+    }
     lag::check(section, &mut search, budget.trials.unwrap_or(0), report);
     search
 }
@@ -179,7 +186,7 @@ pub(super) fn known(section: &Section<'_>, folder: &str, report: &mut Report) ->
 fn first(
     field: &Field<'_>,
     model: &ModelSection<'_>,
-    space: &Space,
+    space: Option<&Space>,
     report: &mut Report,
 ) -> Vec<Config> {
     let of_program = model.program().is_some();
@@ -191,18 +198,35 @@ fn first(
 }
 
 /// What a program is given is what is searched, and nothing else: other settings say what runs.
-fn config_of_program(field: &Field<'_>, space: &Space, report: &mut Report) -> Config {
+fn config_of_program(field: &Field<'_>, space: Option<&Space>, report: &mut Report) -> Config {
     let section = Section::inside(field, report);
     let mut config = Config::new();
-    for (name, entry) in section.fields() {
-        let Some(domain) = space.domains.get(name) else {
-            let names: Vec<&str> = space.domains.keys().map(String::as_str).collect();
-            entry.wrong(format!("is not searched, expected one of {}", names.join(", ")), report);
-            continue;
-        };
-        match value_of(entry.node).filter(|value| domain.unit_of(value).is_some()) {
-            Some(value) => drop(config.insert(name.to_owned(), value)),
-            None => entry.wrong("expected a value within search.space", report),
+    let mut entries: Vec<_> = section.fields().map(|(name, it)| (name.to_owned(), it)).collect();
+    entries.reverse();
+    while let Some((name, entry)) = entries.pop() {
+        let is_searched = |name: &str| space.is_some_and(|it| it.domains.contains_key(name));
+        let name = if is_searched(&name) { name } else { stored_name(&name) };
+        let value = value_of(entry.node);
+        match (space.map(|space| (space, space.domains.get(&name))), &entry.node.content) {
+            (Some((_, None)), Content::Table(members)) if value.is_none() => {
+                entries.extend(members.iter().map(|(key, node)| {
+                    (format!("{name}.{key}"), Field { key: format!("{}.{key}", entry.key), node })
+                }));
+            }
+            (Some((space, None)), _) => {
+                let names: Vec<&str> = space.domains.keys().map(|it| own_name(it)).collect();
+                entry.wrong(
+                    format!("is not searched, expected one of {}", names.join(", ")),
+                    report,
+                );
+            }
+            (searched, _) => {
+                let domain = searched.and_then(|it| it.1);
+                match value.filter(|value| domain.is_none_or(|it| it.unit_of(value).is_some())) {
+                    Some(value) => drop(config.insert(name, value)),
+                    None => entry.wrong("expected a value within search.space", report),
+                }
+            }
         }
     }
     config

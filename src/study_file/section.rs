@@ -41,6 +41,10 @@ pub const SECTIONS: Sections = &[
             ),
             ("validation", "The validation set: a fraction of the rows, or a file; default: 0.2"),
             (
+                "folds",
+                "Cross-validate over so many folds instead: stratified, or by `group`, or by `time`",
+            ),
+            (
                 "test",
                 "The test set, likewise. The search never sees it; the best model is evaluated on \
                  it once",
@@ -108,7 +112,13 @@ pub const SECTIONS: Sections = &[
             ("dates", "A `strftime` format such as `%d/%m/%Y`, or a list; default: inferred"),
         ],
     ),
-    ("model", &[("family", "The model family")]),
+    (
+        "model",
+        &[(
+            "family",
+            "The model family, a list of them, or `auto` to choose from the data; default: mlp",
+        )],
+    ),
     (
         "search",
         &[
@@ -116,7 +126,7 @@ pub const SECTIONS: Sections = &[
             ("policy", "The early-stopping policy (pruner, scheduler); a table sets its options"),
             ("patience", "Stop a trial after this many epochs without improvement"),
             ("concurrency", "Number of concurrent trials; default: twice the slots"),
-            ("space", "The hyperparameter search space"),
+            ("space", "The hyperparameter search space, or `dynamic` if model.function defines it"),
             ("constraints", "Constraints on hyperparameters that every configuration must satisfy"),
             (
                 "mutable",
@@ -167,6 +177,10 @@ pub const SECTIONS: Sections = &[
             (
                 "keep",
                 "How many top trials keep their best checkpoint; default: 3 for your own code, else 1",
+            ),
+            (
+                "average",
+                "`predict` and the test score average up to so many top trials; default: 1",
             ),
         ],
     ),

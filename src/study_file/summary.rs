@@ -15,6 +15,8 @@ pub(crate) fn search_words(spec: &Spec) -> String {
         format!("{} {}", word_for(DIRECTIONS, &objective.direction), objective.metric)
     });
     let objectives = objectives.collect::<Vec<_>>().join(" and ");
-    let sampler = word_for(SAMPLERS, &Some(spec.search.sampler));
+    let sampler =
+        Some(spec.search.sampler).filter(|_| spec.dynamic().is_none_or(|it| !it.chooses_sampler));
+    let sampler = word_for(SAMPLERS, &sampler);
     format!("sampler {sampler}, policy {policy}{settings}, {objectives}")
 }

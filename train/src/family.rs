@@ -121,6 +121,19 @@ pub trait Family: Send + Sync {
         let _ = (unit, partition);
         Err(UnitError::NoPrediction { family: self.name() })
     }
+
+    /// The predictions that [`Family::validate`] scores. With folds by time they lack the first rows.
+    ///
+    /// # Errors
+    /// As [`Family::predict`].
+    #[doc(hidden)]
+    fn predict_validation(
+        &self,
+        unit: &Unit<'_>,
+        partition: &dyn PartitionRows,
+    ) -> Result<Vec<f32>, UnitError> {
+        self.predict(unit, partition)
+    }
 }
 
 /// What a unit is given, apart from the partition.

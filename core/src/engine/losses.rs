@@ -37,6 +37,7 @@ impl Engine {
                 slot,
                 failure: Failure::TrainerLost,
                 others,
+                annotations: None,
             });
         } else {
             self.orphans.insert(attempt.unit.trial, attempt);

@@ -145,7 +145,7 @@ impl Engine {
         if !self.exclusions.is_slow(slot.node) {
             return false;
         }
-        let epochs = self.study.creation.spec.budget.epochs;
+        let epochs = self.study.creation.spec.epochs().unwrap_or(2 * trial.epoch.0);
         let (all, left) =
             (f64::from(epochs), f64::from((epochs + 1).saturating_sub(trial.epoch.0)));
         let has_slot = self.view.nodes().any(|(node, _)| self.planner.idle_slot(node).is_some());

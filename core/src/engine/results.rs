@@ -6,6 +6,7 @@ use super::{Command, Engine, Try};
 use crate::ids::{Moment, SlotId, TrialId};
 use crate::membership::Standing;
 use crate::policy::Boundary;
+use crate::program::{Annotations, Exit};
 use crate::record::{Commit, Decision, End, Pause, Record};
 use crate::trouble::Others;
 use crate::unit::{Failure, Output, Step, Unit};
@@ -105,7 +106,7 @@ impl Engine {
             return;
         };
         if let Some(failure) = self.objection_to(&attempt, &output) {
-            return self.fail(&attempt, failure);
+            return self.fail_with(&attempt, failure, output.program.and_then(|it| it.annotations));
         }
         let unit = attempt.unit;
         self.costs.observe(unit.trial, attempt.slot, kind, output.millis);
@@ -117,11 +118,11 @@ impl Engine {
             self.reserve(attempt);
         }
         let exit = output.program.as_ref().and_then(|program| program.exit.as_ref());
-        let exited_early = exit.is_some_and(|exit| exit.early);
+        let early_end = exit.filter(|exit| exit.early).map(Exit::end);
         let numerics = self.other_classes.get(&slot.node).copied();
         self.record(Record::UnitCommitted(Commit { unit, fence, slot, started, output, numerics }));
-        if exited_early {
-            self.record(Record::TrialEnded { trial: unit.trial, end: End::Completed });
+        if let Some(end) = early_end {
+            self.record(Record::TrialEnded { trial: unit.trial, end });
         } else if unit.step == Step::Validate {
             self.decide(unit.trial);
         } else {
@@ -133,6 +134,9 @@ impl Engine {
 
     /// Results that are no numbers, or not the results that were asked for.
     pub(super) fn objection_to(&self, attempt: &Try, output: &Output) -> Option<Failure> {
+        if let Some(failure) = output.failure() {
+            return Some(failure.clone());
+        }
         let bad = output.metrics.iter().find(|(_, value)| !value.is_finite());
         if let Some((name, value)) = bad {
             return Some(Failure::Diverged(format!("{name} is {value}")));
@@ -164,6 +168,10 @@ impl Engine {
 
     /// A try that counted has failed.
     pub(super) fn fail(&mut self, attempt: &Try, failure: Failure) {
+        self.fail_with(attempt, failure, None);
+    }
+
+    fn fail_with(&mut self, attempt: &Try, failure: Failure, annotations: Option<Annotations>) {
         let trial = attempt.unit.trial;
         match &failure {
             Failure::StorageFull(_) | Failure::StorageBroken(_) => {
@@ -201,7 +209,14 @@ impl Engine {
             Failure::TrainerLost => self.others_of(attempt),
             _ => Others::default(),
         };
-        self.record(Record::UnitFailed { unit, fence, slot, failure: failure.clone(), others });
+        self.record(Record::UnitFailed {
+            unit,
+            fence,
+            slot,
+            failure: failure.clone(),
+            others,
+            annotations,
+        });
         let may_be_the_nodes = failure.may_be_the_nodes();
         if may_be_the_nodes {
             self.exclusions.probe_failed(slot.node, self.now);
@@ -237,7 +252,8 @@ impl Engine {
         let trial = self.study.trial(id).expect("only a known trial is validated");
         let epoch = trial.epoch;
         if epoch.0 >= self.study.creation.spec.budget.epochs || trial.exit.is_some() {
-            return self.record(Record::TrialEnded { trial: id, end: End::Completed });
+            let end = trial.exit.as_ref().map_or(End::Completed, Exit::end);
+            return self.record(Record::TrialEnded { trial: id, end });
         }
         if let Some(failure) = self.timeout(id, self.now) {
             return self.record(Record::TrialEnded { trial: id, end: End::Failed(failure) });

@@ -5,6 +5,7 @@
 //! more than its lag before it. Of those that halving lets train for long, it rests on what they came to
 //! at a rung: the longer ago they were proposed, the higher.
 
+use super::dynamic;
 use crate::ids::{Epoch, TrialId};
 use crate::policy::{Halving, Population, Successor};
 use crate::record::End;
@@ -75,6 +76,9 @@ impl Suggestions {
                 Some(Err(())) => self.ask(study, trial),
             };
         }
+        if let Some(dynamic) = spec.dynamic() {
+            return self.in_dynamic_space(study, trial, dynamic.chooses_sampler);
+        }
         for known in self.history.len() - self.before..study.trials.len() {
             self.history.push(&spec.search.space, &study.trials[known].config, Outcome::Pending);
         }
@@ -100,32 +104,51 @@ impl Suggestions {
         config.map_or(Next::Nothing, Next::Begin)
     }
 
+    fn in_dynamic_space(&self, study: &Study, trial: u32, chooses_sampler: bool) -> Next {
+        let Spec { search, seed, models, .. } = &study.creation.spec;
+        let is_designing = !self.learn() || (trial as usize) < search.design();
+        let through = if is_designing { 0 } else { rests_on(study, trial) };
+        let known = (0..through).map(|other| self.result(study, other, through));
+        let Some(known) = known.collect::<Option<Vec<_>>>() else { return Next::Wait };
+        let (space, history) = dynamic::inferred(study, &known);
+        let planned = u32::try_from(study.trials_max()).unwrap_or(u32::MAX);
+        let ask = Ask { space: &space, models, history: &history, seed: *seed, trial, planned };
+        let kind = match SamplerKind::fit_for(&space, search.policy, planned) {
+            SamplerKind::Gp | SamplerKind::Grid
+                if chooses_sampler && space.conditions.is_empty() =>
+            {
+                SamplerKind::Gp
+            }
+            _ => search.sampler,
+        };
+        // The function draws what is not proposed.
+        let proposed = (!space.is_empty()).then(|| sampler(kind).propose(&ask)).flatten();
+        let mut config = proposed.unwrap_or_default();
+        config.extend(study.enqueued.front().cloned().unwrap_or_default());
+        Next::Begin(config)
+    }
+
     /// Takes in the results that the proposal of `trial` rests on; false if one is missing.
     fn learn_results(&mut self, study: &Study, trial: u32) -> bool {
-        let spec = &study.creation.spec;
-        let through = match spec.search.inputs {
-            Inputs::Named { .. } => study.rests_on(trial),
-            Inputs::Arrived => trial,
-        };
+        let through = rests_on(study, trial);
         for other in self.settled..through {
-            let about = &study.trials[other as usize];
-            let epoch = match spec.search.inputs {
-                Inputs::Named { .. } => self.named(other, through),
-                Inputs::Arrived => Epoch(u32::MAX),
-            };
-            let done = about.last_epoch();
-            // Who fails later has come as far as is asked here.
-            let settled = about.end.is_some() && done < epoch;
-            if settled || done >= epoch || spec.search.inputs == Inputs::Arrived {
-                self.history.set(self.before + other as usize, outcome(spec, about, epoch));
-            } else {
-                return false;
-            }
-            if settled && other == self.settled {
+            let Some((epoch, outcome)) = self.result(study, other, through) else { return false };
+            self.history.set(self.before + other as usize, outcome);
+            if is_settled(&study.trials[other as usize], epoch) && other == self.settled {
                 self.settled += 1;
             }
         }
         true
+    }
+
+    /// Up to which epoch `trial` counts for a proposal that rests on all trials below `through`, and
+    /// what it came to by then; `None` if that is missing.
+    fn result(&self, study: &Study, trial: u32, through: u32) -> Option<(Epoch, Outcome)> {
+        let (spec, about) = (&study.creation.spec, &study.trials[trial as usize]);
+        let has_arrived = spec.search.inputs == Inputs::Arrived;
+        let epoch = if has_arrived { Epoch(u32::MAX) } else { self.named(trial, through) };
+        let is_known = has_arrived || is_settled(about, epoch) || about.last_epoch() >= epoch;
+        is_known.then(|| (epoch, outcome(spec, about, epoch)))
     }
 
     /// Up to which epoch the results of `trial` count for a proposal that rests on all trials below
@@ -144,6 +167,19 @@ impl Suggestions {
         }
         Epoch(rung.min(u32::MAX.into()) as u32)
     }
+}
+
+/// How many trials, from the first on, the proposal of `trial` rests on.
+fn rests_on(study: &Study, trial: u32) -> u32 {
+    match study.creation.spec.search.inputs {
+        Inputs::Named { .. } => study.rests_on(trial),
+        Inputs::Arrived => trial,
+    }
+}
+
+/// Whether a trial has ended before `epoch`. One that fails later has come as far as is asked.
+fn is_settled(trial: &Trial, epoch: Epoch) -> bool {
+    trial.end.is_some() && trial.last_epoch() < epoch
 }
 
 /// What is known of a trial by the end of an epoch: its best usable one up to there, or what comes

@@ -58,7 +58,11 @@ fn a_return_value_replaces_a_lucky_epoch_and_the_winner_keeps_its_checkpoint() {
     let (mut leader, tries) = Leader::with_nodes(program(2, 5), [offer(2, [0])]);
     let second = [(0, 0.1), (1, 0.5)].map(|(at, loss)| only(&epoch(&mut leader, tries[at], loss)));
     for (attempt, returned) in second.into_iter().zip([0.9, 0.5]) {
-        let exit = Exit { early: true, returned: Some([("loss".to_owned(), returned)].into()) };
+        let exit = Exit {
+            pruned: None,
+            early: true,
+            returned: Some([("loss".to_owned(), returned)].into()),
+        };
         leader.settle(finished(&leader, attempt, 0.0, Some(exit)));
     }
     let study = leader.engine.study();

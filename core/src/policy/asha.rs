@@ -37,9 +37,12 @@ impl Policy for Asha {
             return Some(Decision::Continue);
         };
         let direction = at.study.creation.spec.objective.direction;
-        let ahead = all.objectives.partition_point(|other| direction.better(*other, own));
+        let ahead = || match at.is_by_front() {
+            true => at.place_among(at.study.trials.iter().map(|trial| trial.id)).0,
+            false => all.objectives.partition_point(|other| direction.better(*other, own)),
+        };
         let places = (all.objectives.len() / self.eta.max(2) as usize).max(1);
-        let passes = !self.is_rung(at.epoch) || ahead < places;
+        let passes = !self.is_rung(at.epoch) || ahead() < places;
         Some(if passes { Decision::Continue } else { Decision::Stop })
     }
 }

@@ -134,7 +134,7 @@ impl Policy for Halving {
         let Some(own) = at.value_of(at.trial) else { return Some(Decision::Continue) };
         let direction = at.study.creation.spec.objective.direction;
         let (mut ahead, mut arrived, mut open) = (0, 0, 0);
-        for other in cohort.map(TrialId) {
+        for other in cohort.clone().map(TrialId) {
             match at.value_of(other) {
                 Some(value) => {
                     arrived += 1;
@@ -146,7 +146,11 @@ impl Policy for Halving {
             }
         }
         let open = open.min(reach.saturating_sub(arrived));
-        if ahead >= pass {
+        if at.is_by_front() {
+            // Any newcomer can change the order within a front.
+            let passes = || at.place_among(cohort.map(TrialId)).0 < pass as usize;
+            (open == 0).then(|| if passes() { Decision::Continue } else { Decision::Stop })
+        } else if ahead >= pass {
             Some(Decision::Stop)
         } else if ahead + open < pass || size == 1 {
             Some(Decision::Continue)

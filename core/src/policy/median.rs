@@ -8,7 +8,8 @@ use crate::spec::Inputs;
 use crate::study::standings::place_of;
 
 /// Stops a trial whose running mean of the objective is worse than the median of other trials'
-/// running means at the same epoch.
+/// running means at the same epoch. With several objectives: one that is dominated, and in the worse
+/// half by fronts.
 #[derive(Debug, Clone, Copy)]
 pub struct Median {
     /// No decision before this epoch.
@@ -27,12 +28,20 @@ impl Policy for Median {
         let objective = &at.study.creation.spec.objective;
         let mean = |trial: TrialId| Some(at.study.trial(trial)?.standing_at(at.epoch)?.mean);
         let Some(own) = mean(at.trial) else { return Some(Decision::Continue) };
+        let is_named = matches!(self.inputs, Inputs::Named { .. });
+        let others = (0..at.trial.0).map(TrialId);
+        if is_named && others.clone().any(|other| at.is_open(other)) {
+            return None;
+        }
+        if at.is_by_front() {
+            let end = if is_named { at.trial.0 + 1 } else { at.study.trials.len() as u32 };
+            let (ahead, all) = at.place_among((0..end).map(TrialId));
+            let is_behind = all > self.min_trials as usize && 2 * ahead >= all;
+            let stops = is_behind && at.is_dominated((0..end).map(TrialId));
+            return Some(if stops { Decision::Stop } else { Decision::Continue });
+        }
         let median = match self.inputs {
             Inputs::Named { .. } => {
-                let others = (0..at.trial.0).map(TrialId);
-                if others.clone().any(|other| at.is_open(other)) {
-                    return None;
-                }
                 let mut means: Vec<f64> = others.filter_map(mean).collect();
                 means.sort_by(|a, b| objective.direction.compare(*a, *b));
                 self.middle(means.len(), |place| means[place])

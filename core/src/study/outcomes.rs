@@ -2,9 +2,10 @@
 
 use super::{Contradiction, Phase, Study};
 use crate::ids::{Digest, Epoch, TrialId};
+use crate::program::Annotations;
 use crate::record::{Commit, Conclusion, End};
 use crate::trial::{Best, Trial};
-use crate::unit::Failure;
+use crate::unit::{Failure, Unit};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
@@ -140,8 +141,19 @@ impl Study {
         }
     }
 
+    /// A dynamic study's own space grows with what is asked for. That is for its readers: it depends on
+    /// timing, so no proposal uses it.
+    pub(super) fn annotate(&mut self, unit: Unit, annotations: Option<&Annotations>) {
+        let Some(annotations) = annotations else { return };
+        self.trials[unit.trial.0 as usize].annotate(annotations, unit.epoch);
+        for (name, suggestion) in &annotations.suggested {
+            self.creation.spec.search.space.include(name, suggestion);
+        }
+    }
+
     pub(super) fn note_program_output(&mut self, commit: &Commit) {
         let Some(program) = &commit.output.program else { return };
+        self.annotate(commit.unit, program.annotations.as_ref());
         self.repeated_epochs += u64::from(program.repeated_epochs);
         for warning in &program.warnings {
             if self.warnings.len() < WARNINGS_MAX || self.warnings.contains_key(warning) {

@@ -14,10 +14,14 @@ impl Study {
     /// How much of it is done, in units: done and expected. Trials that ended early count whole.
     pub fn extent(&self) -> (f64, f64) {
         let units = f64::from(self.partitions()) + 1.0;
-        let whole = units * f64::from(self.creation.spec.budget.epochs);
+        let ended = self.trials.iter().filter(|trial| trial.end.is_some());
+        let longest = || ended.map(|trial| trial.last_epoch().0).max().unwrap_or(0).max(1);
+        let whole = units * f64::from(self.creation.spec.epochs().unwrap_or_else(longest));
         let done = self.trials.iter().map(|trial| match trial.end {
             Some(_) => whole,
-            None => f64::from(trial.epoch.0 - 1) * units + trial.visited.len() as f64,
+            None => {
+                (f64::from(trial.epoch.0 - 1) * units + trial.visited.len() as f64).min(whole - 1.0)
+            }
         });
         let trials = self.trials_max().max(self.trials.len() as u64);
         (done.sum(), whole * trials as f64)

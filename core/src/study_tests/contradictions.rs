@@ -26,7 +26,7 @@ fn why(contradiction: Contradiction) -> String {
 fn failed(trial: u32) -> Record {
     let (unit, fence, slot) = (train(trial, 1, 0), fence(1, 1), slot(1, 0));
     let (failure, others) = (Failure::TrainerLost, Others::default());
-    Record::UnitFailed { unit, fence, slot, failure, others }
+    Record::UnitFailed { annotations: None, unit, fence, slot, failure, others }
 }
 
 #[test]

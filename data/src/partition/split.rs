@@ -4,6 +4,7 @@
 use crate::error::DataError;
 use crate::inference::look::Notes;
 use crate::inference::pass::Side;
+use crate::partition::folds;
 use crate::partition::shuffle::permutation;
 use crate::spec::{DataSpec, HeldBack};
 use std::collections::HashMap;
@@ -51,6 +52,7 @@ impl Split {
             // A file or a column has said it already.
             if let HeldBack::Share(share) = part
                 && *share > 0.0
+                && (side == Side::Test || spec.folds.is_none())
                 && !notes.sides.contains(&Some(side))
             {
                 sides.hold_back(side, *share, &order, notes, strata);
@@ -58,9 +60,37 @@ impl Split {
         }
         // The first partition is the earliest stretch of time.
         order.reverse();
-        let split = sides.cut(spec.partitions, notes.row_bytes, &order);
+        let mut split = sides.cut(spec.partitions, notes.row_bytes, &order);
+        if let Some(count) = spec.folds {
+            if split.validation > 0 {
+                let problem =
+                    "conflicts with the validation rows that the data names, expected only \
+                               one of the two"
+                        .to_owned();
+                return Err(DataError::Key { key: "folds", problem });
+            }
+            let rows = order.iter().map(|row| *row as usize);
+            let rows: Vec<usize> = rows.filter(|row| split.parts[*row] < NO_EXAMPLE).collect();
+            let blocks = folds::assign(spec, count, notes, classes, &rows)?;
+            split.sizes = vec![0; blocks.iter().max().map_or(0, |last| *last as usize + 1)];
+            for (row, block) in rows.into_iter().zip(blocks) {
+                split.parts[row] = block;
+                split.sizes[block as usize] += 1;
+            }
+            split.with_last_held_out().check(spec, notes.rows)?;
+            return Ok(split);
+        }
         split.check(spec, notes.rows)?;
         Ok(split)
+    }
+
+    /// The same with the last partition as the validation rows.
+    pub(crate) fn with_last_held_out(&self) -> Self {
+        let mut split = self.clone();
+        split.validation = split.sizes.pop().unwrap_or(0);
+        let last = split.parts.iter_mut().filter(|part| **part as usize == split.sizes.len());
+        last.for_each(|part| *part = VALIDATION);
+        split
     }
 
     fn check(&self, spec: &DataSpec, rows: usize) -> Result<(), DataError> {

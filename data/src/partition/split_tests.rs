@@ -122,3 +122,43 @@ fn what_leaves_a_part_empty_is_refused_with_its_key() {
     );
     assert_eq!(told(&notes(&["a"]), |_| ()).0, "validation");
 }
+
+#[test]
+fn folds_are_stratified_and_leave_the_test_rows_out() {
+    let labels: Vec<&str> = (0..100).map(|row| if row < 20 { "rare" } else { "usual" }).collect();
+    let change = |spec: &mut DataSpec| (spec.folds, spec.test) = (Some(5), HeldBack::Share(0.25));
+    let split = split(&notes(&labels), change).unwrap();
+    assert_eq!((&split.sizes[..], split.validation, split.test), (&[15; 5][..], 0, 25));
+    for fold in 0..5 {
+        assert_eq!(rows_of(&split, fold).iter().filter(|row| **row < 20).count(), 3);
+    }
+}
+
+#[test]
+fn a_group_is_in_one_fold_and_too_few_groups_are_refused() {
+    let notes = Notes { groups: (0..60).map(|row| row * row % 7).collect(), ..notes(&["a"; 60]) };
+    let folds = split(&notes, |spec| spec.folds = Some(4)).unwrap();
+    let pairs: std::collections::BTreeSet<_> = notes.groups.iter().zip(&folds.parts).collect();
+    assert_eq!((pairs.len(), folds.sizes.len()), (4, 4));
+    let refusal = split(&notes, |spec| spec.folds = Some(5)).unwrap_err().to_string();
+    assert!(refusal.contains("5 folds need 5 groups, and there are 4"), "{refusal}");
+}
+
+#[test]
+fn folds_by_time_are_periods_that_never_part_one_moment() {
+    // The file has the latest rows first, and the earliest moment has half of them.
+    let times = (0..24).map(|row| f64::from((12 - row).max(0) / 2)).collect();
+    let notes = Notes { times, ..notes(&["a"; 24]) };
+    let change = |spec: &mut DataSpec| (spec.folds, spec.time) = (Some(3), Some("t".into()));
+    let split = split(&notes, change).unwrap();
+    assert_eq!(split.sizes.len(), 4);
+    assert!(split.sizes.iter().all(|rows| *rows > 0), "{split:?}");
+    for (later, earlier) in (0..23).zip(1..) {
+        let is_same = notes.times[later] == notes.times[earlier];
+        let [later, earlier] = [split.parts[later], split.parts[earlier]];
+        assert!(if is_same { later == earlier } else { later >= earlier }, "{split:?}");
+    }
+    let folds = crate::Folds { blocks: vec![2, 3, 4], by_time: true };
+    let all: Vec<_> = folds.validation().map(|rows| (folds.training(&rows), rows)).collect();
+    assert_eq!(all, [(vec![0, 1], 2..5), (vec![0, 1, 2, 3, 4], 5..9)]);
+}

@@ -10,6 +10,7 @@ use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::workbench::Workbench;
 use wallaby_core::engine::{Start, Try, first_config};
 use wallaby_core::ids::{Fence, Moment, SlotId, Term, TrialId};
+use wallaby_core::program::Exit;
 use wallaby_core::record::{Commit, Decision, End, Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::unit::{Failure, Unit};
@@ -52,6 +53,7 @@ pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Err
             "ranked by {} = {} ({})\n",
             creation.spec.objective.metric, best.value, best.epoch
         ),
+        None if study.trials[0].results.is_empty() => "not ranked: it pruned itself\n".to_owned(),
         None => "not ranked: it breaks objective.limits\n".to_owned(),
     });
     Ok(())
@@ -83,6 +85,9 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
             history,
         };
         let output = bench.execute(&start, &Progress::default())?;
+        if let Some(failure) = output.failure() {
+            return Err(failure.clone());
+        }
         // Only saves space: the whole folder is removed at the end.
         let _ = input.filter(|it| *it != output.state).map(|it| bench.blobs.remove(&it));
         record(
@@ -103,7 +108,8 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
         if trial.exit.as_ref().is_some_and(|it| it.early || trial.undecided)
             || trial.last_epoch().0 >= epochs
         {
-            record(study, Record::TrialEnded { trial: TRIAL, end: End::Completed });
+            let end = trial.exit.as_ref().map_or(End::Completed, Exit::end);
+            record(study, Record::TrialEnded { trial: TRIAL, end });
             return Ok(());
         } else if trial.undecided {
             record(

@@ -1,7 +1,7 @@
 //! What there is to say about a study in words: how it was set up, how far it came, what is best.
 
 use super::numbers::short;
-use crate::format::text::{duration, end_word, pause_words};
+use crate::format::text::{duration, end_word, folds_words, pause_words};
 use crate::run::recorded::Facts;
 use crate::run::results::best_result;
 use schemars::JsonSchema;
@@ -93,15 +93,21 @@ fn trials(trials: &[Trial]) -> String {
 }
 
 fn set_up(study: &Study, data: &Facts) -> Vec<Fact> {
-    let Spec { seed, models, search, budget, .. } = &study.creation.spec;
+    let Spec { seed, models, search, .. } = &study.creation.spec;
     let manifest = &study.creation.manifest;
     let rows: u64 = manifest.partitions.iter().map(|blob| blob.rows).sum();
     vec![
-        ("epochs of a trial", budget.epochs.to_string()),
+        (
+            "epochs of a trial",
+            study.creation.spec.epochs().map_or("any".to_owned(), |it| it.to_string()),
+        ),
         ("partitions", manifest.partitions.len().to_string()),
-        match crate::run::shards::summary(manifest) {
-            Some(shards) => ("data", shards),
-            None => ("rows", format!("{rows} training, {} validation", manifest.validation.rows)),
+        match (crate::run::shards::summary(manifest), &data.problem.folds) {
+            (Some(shards), _) => ("data", shards),
+            (None, Some(folds)) => ("rows", folds_words(folds)),
+            (None, None) => {
+                ("rows", format!("{rows} training, {} validation", manifest.validation.rows))
+            }
         },
         ("task", task(data)),
         ("model", models.families().collect::<Vec<_>>().join(", ")),

@@ -85,13 +85,16 @@ function showBest() {
   };
   if (!best) return place.replaceChildren(element("p", "note", "So far, no trial has a result."));
   const others = goals.filter(({ metric }) => metric !== objective.metric).map(({ metric }) => `${metric} ${number(best.metrics[metric])}`);
-  const where = [`trial ${best.trial}`, `epoch ${best.epoch} of ${content.epochs}`, ...others].join(" · ");
+  const where = [`trial ${best.trial}`, `epoch ${best.epoch}${content.epochs ? ` of ${content.epochs}` : ""}`, ...others].join(" · ");
   const list = element("dl", "scroll");
   pairs(list, parameters.filter(({ name }) => Object.hasOwn(best.config, name)).map(parameter => {
     const text = best.config[parameter.name];
     return [parameter.name, exact.checked ? text : roundedParameter(parameter, text), text];
   }));
   place.replaceChildren(headlineValue(number(best.value), objective.metric), element("p", "note", where), list);
+  if (content.selection && objective.metric === content.metric) {
+    place.append(element("p", "note", `An optimistic selection score: ${content.selection}. Set data.test for an unbiased one.`));
+  }
 }
 
 // Selects the objective that the plots, the ranks and the best trial refer to.

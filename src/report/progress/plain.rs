@@ -4,7 +4,7 @@
 use super::Progress;
 use super::news::news;
 use super::pace::Pace;
-use crate::format::text::{duration, number};
+use crate::format::text::{duration, number, of_epochs};
 use crate::report::ranking::is_about;
 use std::io::Write;
 use wallaby_core::record::{Entry, Record};
@@ -34,7 +34,7 @@ impl<W: Write + Send> Plain<W> {
         let percent = (100.0 * mark.done).floor();
         let left = mark.seconds_left.map_or("?".to_owned(), duration);
         let spec = &study.creation.spec;
-        let epochs = spec.budget.epochs;
+        let epochs = of_epochs(spec.budget.epochs);
         let metrics: Vec<String> = result
             .metrics
             .iter()
@@ -43,7 +43,7 @@ impl<W: Write + Send> Plain<W> {
             .collect();
         let best = study.best().map(|(id, best)| format!("best {} ({id})", number(best.value)));
         self.line(&format!(
-            "{percent:>3}%  {:<9}  epoch {}/{epochs}  {}  | {}  left {left}",
+            "{percent:>3}%  {:<9}  epoch {}{epochs}  {}  | {}  left {left}",
             trial.id.to_string(),
             result.epoch.0,
             metrics.join("  "),

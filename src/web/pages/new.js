@@ -75,7 +75,7 @@ function write() {
 function showData({ source, columns, first, task, why, rows, search }) {
   const [training, validation] = rows || [0, 0];
   document.getElementById("understood").textContent = [source, task && `${task}: ${why}`,
-    rows && `${training} training rows, ${validation} validation rows`, search].filter(Boolean).join(" · ");
+    rows && (validation ? `${training} training rows, ${validation} validation rows` : `${training} cross-validated rows`), search].filter(Boolean).join(" · ");
   document.getElementById("columns").hidden = columns.length === 0;
   const place = Object.entries({ "": "column", holds: "values", missing: "missing", becomes: "encoding" }).map(([key, head]) => (
     { head, key: column => (key ? column[key] : columns.indexOf(column)), cell: column => String(column[key || "name"] || "") }));

@@ -3,6 +3,7 @@
 use crate::CheckpointError;
 use crate::checkpoint::weights_only;
 use crate::families::trees::for_xgboost;
+use crate::folded::Models;
 use std::collections::BTreeMap;
 use wallaby_programs::checkpoint::Checkpoint;
 
@@ -21,11 +22,17 @@ pub fn kept_files(state: &[u8]) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// The model of a state: networks as safetensors, trees as a model of XGBoost in JSON, and anything else
-/// as it is.
+/// as it is. The models of several folds come in a tar archive.
 ///
 /// # Errors
 /// The state is damaged.
 pub fn exported(state: &[u8]) -> Result<Exported, CheckpointError> {
+    if let Some(folds) = Models::of(state) {
+        return match folds?.exported() {
+            [only] => exported(only),
+            all => archived(all),
+        };
+    }
     if let Some(trees) = for_xgboost(state) {
         return Ok(Exported { ending: "json", bytes: trees? });
     }
@@ -36,4 +43,21 @@ pub fn exported(state: &[u8]) -> Result<Exported, CheckpointError> {
         }
         Err(error) => Err(error),
     }
+}
+
+fn archived(folds: &[&[u8]]) -> Result<Exported, CheckpointError> {
+    let unwritable = |error: std::io::Error| CheckpointError::Unwritable(error.to_string());
+    let mut archive = tar::Builder::new(Vec::new());
+    for (fold, state) in folds.iter().enumerate() {
+        let (Exported { ending, bytes }, mut header) = (exported(state)?, tar::Header::new_ustar());
+        header.set_size(bytes.len() as u64);
+        header.set_mode(0o644);
+        header.set_mtime(0);
+        header.set_uid(0);
+        header.set_gid(0);
+        archive
+            .append_data(&mut header, format!("fold-{fold}.{ending}"), &*bytes)
+            .map_err(unwritable)?;
+    }
+    Ok(Exported { ending: "tar", bytes: archive.into_inner().map_err(unwritable)? })
 }

@@ -145,7 +145,14 @@ impl Entry {
             }
             Record::UnitFailed(unit, fence, slot, failure) => {
                 let (unit, failure) = (unit.into(), failure.into());
-                New::UnitFailed { unit, fence, slot, failure, others: Others::default() }
+                New::UnitFailed {
+                    unit,
+                    fence,
+                    slot,
+                    failure,
+                    others: Others::default(),
+                    annotations: None,
+                }
             }
             Record::TrialRolledBack(trial, epoch, visited) => {
                 New::TrialRolledBack { trial, epoch, visited }

@@ -259,6 +259,7 @@ mod tests {
         let lost = |trial, node, at| Entry {
             at: Moment(at),
             record: Record::UnitFailed {
+                annotations: None,
                 others: Default::default(),
                 unit: unit(trial),
                 fence: fence(1),

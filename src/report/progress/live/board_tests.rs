@@ -86,6 +86,7 @@ fn failures_are_news_once() {
     let failure = Failure::Diverged("the loss is NaN".to_owned());
     let (unit, end) = (unit(1, Step::Train(PartitionId(0))), End::Failed(failure.clone()));
     let failed = Record::UnitFailed {
+        annotations: None,
         unit,
         fence: fence(),
         slot: SLOT,

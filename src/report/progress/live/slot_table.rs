@@ -3,7 +3,7 @@
 
 use super::board::Board;
 use super::line::{Line, Tone};
-use crate::format::text::{duration, number};
+use crate::format::text::{duration, number, of_epochs};
 use crate::report::progress::Running;
 use wallaby_core::ids::Moment;
 use wallaby_core::unit::Step;
@@ -76,12 +76,12 @@ impl<'a> SlotTable<'a> {
     }
 
     fn cells(&self, slot: u32, running: &Running, now: Moment) -> Vec<String> {
-        let (unit, epochs) = (running.unit, self.board.epochs);
+        let (unit, epochs) = (running.unit, of_epochs(self.board.epochs));
         let long = self.form == Form::Long;
         let [trial, epoch] = if long {
-            [format!("{}", unit.trial), format!("{}/{epochs}", unit.epoch)]
+            [format!("{}", unit.trial), format!("{}{epochs}", unit.epoch)]
         } else {
-            [format!("t{}", unit.trial.0), format!("e{}/{epochs}", unit.epoch.0)]
+            [format!("t{}", unit.trial.0), format!("e{}{epochs}", unit.epoch.0)]
         };
         let step = match unit.step {
             step if long => step.to_string(),

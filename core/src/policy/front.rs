@@ -1,0 +1,53 @@
+//! Pruning with several objectives: a trial competes by its place among the Pareto fronts.
+
+use super::Boundary;
+use crate::ids::TrialId;
+use crate::search::pareto::{crowding, dominates, fronts};
+use crate::spec::Objective;
+
+impl Boundary<'_> {
+    /// Whether trials are compared in all objectives.
+    pub(super) fn is_by_front(&self) -> bool {
+        let spec = &self.study.creation.spec;
+        spec.search.prunes_by_front == Some(true) && !spec.others.is_empty()
+    }
+
+    /// How many of `trials` rank before this one at the epoch, and how many have reached it. Earlier
+    /// fronts come first; within a front, the trials that lie furthest from their neighbours.
+    pub(super) fn place_among(&self, trials: impl Iterator<Item = TrialId>) -> (usize, usize) {
+        let (ids, costs): (Vec<TrialId>, Vec<Vec<f64>>) =
+            trials.filter_map(|trial| Some((trial, self.costs_of(trial)?))).unzip();
+        let mut ahead = 0;
+        for mut front in fronts(&costs, &vec![0.0; costs.len()], costs.len()) {
+            front.sort_unstable();
+            let Some(own) = front.iter().position(|at| ids[*at] == self.trial) else {
+                ahead += front.len();
+                continue;
+            };
+            let room = crowding(&front.iter().map(|at| costs[*at].clone()).collect::<Vec<_>>());
+            let is_ahead = |at: &usize| room[own].total_cmp(&room[*at]).then(at.cmp(&own)).is_lt();
+            ahead += (0..front.len()).filter(is_ahead).count();
+            break;
+        }
+        (ahead, ids.len())
+    }
+
+    /// Whether one of `trials` is at least as good in every objective, and better in one.
+    pub(super) fn is_dominated(&self, trials: impl Iterator<Item = TrialId>) -> bool {
+        let Some(own) = self.costs_of(self.trial) else { return false };
+        let mut others = trials.filter_map(|trial| self.costs_of(trial));
+        others.any(|other| dominates(&other, &own))
+    }
+
+    /// A result that breaks the study's limits is the worst in everything.
+    fn costs_of(&self, trial: TrialId) -> Option<Vec<f64>> {
+        let is_usable = self.value_of(trial)?.is_finite();
+        let trial = self.study.trial(trial)?;
+        let result = trial.results.get((self.epoch.0 - trial.born().0 - 1) as usize)?;
+        let cost = |objective: &Objective| {
+            let value = result.metrics.get(&objective.metric).filter(|_| is_usable);
+            value.map_or(f64::MAX, |value| objective.direction.cost(*value))
+        };
+        Some(self.study.creation.spec.objectives().map(cost).collect())
+    }
+}

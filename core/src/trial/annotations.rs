@@ -1,0 +1,52 @@
+//! What a trial's function has added to it: attributes, and the hyperparameters of a dynamic space.
+
+use super::Trial;
+use crate::ids::Epoch;
+use crate::program::{Annotations, Suggestion};
+use crate::value::Config;
+use std::collections::BTreeMap;
+
+/// The hyperparameters of a trial in a dynamic space.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(crate) struct Definition {
+    /// What the sampler proposed. The function may ask for some of it, and for others.
+    pub(crate) proposed: Config,
+    /// What the function has asked for, and in which epoch first.
+    asked: BTreeMap<String, (Epoch, Suggestion)>,
+}
+
+impl Definition {
+    pub(crate) fn new(proposed: Config) -> Self {
+        Self { proposed, asked: BTreeMap::new() }
+    }
+
+    /// What the function had asked for by the end of an epoch.
+    pub(crate) fn asked(&self, through: Epoch) -> impl Iterator<Item = (&String, &Suggestion)> {
+        self.asked.iter().filter(move |(_, it)| it.0 <= through).map(|(name, it)| (name, &it.1))
+    }
+}
+
+impl Trial {
+    pub(crate) fn annotate(&mut self, annotations: &Annotations, epoch: Epoch) {
+        self.attributes.extend(annotations.attributes.clone());
+        let Some(definition) = &mut self.definition else { return };
+        for (name, suggestion) in &annotations.suggested {
+            let since = definition.asked.get(name).map_or(epoch, |it| it.0);
+            definition.asked.insert(name.clone(), (since, suggestion.clone()));
+            self.config.insert(name.clone(), suggestion.value.clone());
+        }
+    }
+
+    /// An ended trial has only the hyperparameters that it used. One that runs again needs the others.
+    pub(super) fn settle_config(&mut self) {
+        let Some(definition) = self.definition.as_deref() else { return };
+        let unused = definition.proposed.iter().filter(|it| !definition.asked.contains_key(it.0));
+        for (name, value) in unused {
+            // If it was killed before its first report, the proposal is all that is known of it.
+            match self.end.is_some() && !definition.asked.is_empty() {
+                true => self.config.remove(name),
+                false => self.config.insert(name.clone(), value.clone()),
+            };
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Cross-validation: which fold each row is in, and the one partition that holds all folds in order.
+
+use crate::error::DataError;
+use crate::inference::look::Notes;
+use crate::partition::cut::{PartFile, Parts, described, refused};
+use crate::partition::{Partition, Target};
+use crate::problem::Problem;
+use crate::spec::DataSpec;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+
+/// How the rows of a study's only partition are cross-validated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Folds {
+    /// The rows of each block of consecutive rows.
+    pub blocks: Vec<usize>,
+    /// Blocks are periods, and a fold trains only on those before its own. The first is in no fold.
+    pub by_time: bool,
+}
+
+impl Folds {
+    /// The validation rows of each fold.
+    pub fn validation(&self) -> impl Iterator<Item = Range<usize>> {
+        let ranges = self.blocks.iter().scan(0, |end, rows| {
+            *end += rows;
+            Some(*end - rows..*end)
+        });
+        ranges.skip(self.by_time.into())
+    }
+
+    /// The training rows of the fold that is validated on `held_out`.
+    pub fn training(&self, held_out: &Range<usize>) -> Vec<usize> {
+        let end = if self.by_time { 0 } else { self.blocks.iter().sum() };
+        (0..held_out.start).chain(held_out.end..end).collect()
+    }
+
+    /// How many rows are validated on.
+    pub fn rows(&self) -> usize {
+        self.validation().map(|rows| rows.len()).sum()
+    }
+}
+
+/// The block of each of `rows`, which are in time order or shuffled.
+pub(super) fn assign(
+    spec: &DataSpec,
+    folds: u32,
+    notes: &Notes,
+    classes: Option<&[u32]>,
+    rows: &[usize],
+) -> Result<Vec<u32>, DataError> {
+    let by_time = spec.time.is_some();
+    let blocks = folds as usize + usize::from(by_time);
+    let is_grouped = !notes.groups.is_empty() && !spec.is_series();
+    // What stays together, as places in `rows`.
+    let (mut units, mut of_group) = (Vec::<Vec<usize>>::new(), HashMap::new());
+    for (at, row) in rows.iter().enumerate() {
+        let key = match () {
+            () if is_grouped => notes.groups[*row],
+            () if by_time => notes.times[*row].to_bits(),
+            () => *row as u64,
+        };
+        let unit = *of_group.entry(key).or_insert(units.len());
+        units.resize(units.len().max(unit + 1), Vec::new());
+        units[unit].push(at);
+    }
+    if units.len() < blocks {
+        let what = [(is_grouped, "groups"), (by_time, "distinct times"), (true, "rows")];
+        let what = what.into_iter().find_map(|(is_it, what)| is_it.then_some(what));
+        let problem = format!(
+            "{folds} folds need {blocks} {}, and there are {}; expected fewer folds",
+            what.unwrap_or_default(),
+            units.len()
+        );
+        return Err(DataError::Key { key: "folds", problem });
+    }
+    let class = |unit: &[usize]| classes.map_or(0, |classes| classes[rows[unit[0]]]);
+    match by_time {
+        true => units.sort_by_key(|unit| unit.last().copied()),
+        false => units.sort_by_key(|unit| (Reverse(unit.len()), class(unit))),
+    }
+    let (mut assigned, mut sizes, mut block) = (vec![0; rows.len()], vec![0; blocks], 0);
+    let mut done = 0;
+    for (at, unit) in units.iter().enumerate() {
+        block = match by_time {
+            // No block stays empty.
+            true => (done * blocks / rows.len())
+                .min(block + 1)
+                .max((at + blocks).saturating_sub(units.len())),
+            false => (0..blocks).min_by_key(|block| sizes[*block]).unwrap_or(0),
+        };
+        unit.iter().for_each(|at| assigned[*at] = block as u32);
+        (sizes[block], done) = (sizes[block] + unit.len(), done + unit.len());
+    }
+    Ok(assigned)
+}
+
+/// Joins the blocks, of which the last was written as the validation rows. The result is both the
+/// only partition and the validation set.
+pub(crate) fn join(parts: Parts, problem: &Problem) -> Result<Parts, DataError> {
+    let path = parts.validation.path.clone();
+    let joined = || {
+        let mut blocks = parts.partitions.iter().chain([&parts.validation]).map(take);
+        let first = blocks.next().expect("there is a validation file")?;
+        let all = blocks.try_fold(first, |all, block| block.map(|block| all.followed_by(block)))?;
+        fs::write(&path, all.to_bytes(problem.inputs.image.map(|image| image.size)))?;
+        described(File::open(&path)?, &path, all.rows())
+    };
+    let all = joined().map_err(|error| refused(&path, error))?;
+    Ok(Parts { partitions: vec![all.clone()], validation: all, test: parts.test })
+}
+
+fn take(file: &PartFile) -> io::Result<Partition> {
+    let partition = Partition::from_bytes(&fs::read(&file.path)?).map_err(io::Error::other)?;
+    fs::remove_file(&file.path).map(|()| partition)
+}
+
+impl Partition {
+    fn followed_by(mut self, next: Self) -> Self {
+        let steps = self.length().unwrap_or(0) as i32;
+        self.starts.extend(next.starts.iter().map(|start| start + steps));
+        self.numbers.extend(next.numbers);
+        self.categories.extend(next.categories);
+        self.pixels.extend(next.pixels);
+        match (&mut self.target, next.target) {
+            (Target::Classes(all), Target::Classes(more)) => all.extend(more),
+            (Target::Values(all), Target::Values(more)) => all.extend(more),
+            _ => unreachable!("the blocks of a study have one task"),
+        }
+        self
+    }
+}

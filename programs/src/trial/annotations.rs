@@ -1,0 +1,129 @@
+//! Answers a function's `trial.suggest_*` calls, and collects them with its attributes for the journal.
+
+use crate::job::json;
+use crate::{Job, stored_name, value_of_json};
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
+use wallaby_core::program::{Annotations, Suggestion};
+use wallaby_core::space::{Domain, Scale};
+
+/// These bound the journal's records.
+const SUGGESTIONS_MAX: usize = 1000;
+const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
+
+/// A call of `suggest_float`, `suggest_int` or `suggest_categorical`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Request {
+    name: String,
+    #[serde(flatten)]
+    values: Values,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Values {
+    Choices(Vec<Json>),
+    Int(Range<i64>),
+    /// As strings, since JSON has no infinity.
+    Float(Range<String>),
+}
+
+#[derive(Debug, Deserialize)]
+struct Range<T> {
+    low: T,
+    high: T,
+    step: Option<T>,
+    log: bool,
+}
+
+impl Values {
+    fn domain(&self) -> Result<Domain, String> {
+        let scale = |step: Option<f64>, log| match step {
+            Some(step) => Scale::Step(step),
+            None if log => Scale::Log,
+            None => Scale::Linear,
+        };
+        let domain = match self {
+            Values::Choices(all) => Domain::Choice(all.iter().map(value_of_json).collect()),
+            Values::Int(Range { low, high, step, log }) => {
+                let scale = scale(step.map(|it| it as f64), *log);
+                Domain::Int { low: *low, high: *high, scale, points: None }
+            }
+            Values::Float(Range { low, high, step, log }) => {
+                let number = |text: &String| text.parse().unwrap_or(f64::NAN);
+                let scale = scale(step.as_ref().map(number), *log);
+                Domain::Float { low: number(low), high: number(high), scale, points: None }
+            }
+        };
+        domain.check().map(|()| domain).map_err(|error| error.to_string())
+    }
+}
+
+/// What one process has added to its trial.
+#[derive(Debug, Default)]
+pub(super) struct Annotator {
+    /// What no unit has carried yet.
+    new: Annotations,
+    suggestions: usize,
+    attribute_bytes: BTreeMap<String, usize>,
+}
+
+impl Annotator {
+    /// The answer, and a line for the log. The value is the sampler's if that has proposed one, else
+    /// it is drawn by the trial's seed and the name.
+    pub(super) fn suggest(&mut self, job: &Job<'_>, request: Request) -> (Json, String) {
+        let domain = match request.values.domain() {
+            Ok(_) if self.suggestions >= SUGGESTIONS_MAX => {
+                Err(format!("is one too many, expected at most {SUGGESTIONS_MAX} hyperparameters"))
+            }
+            domain => domain,
+        };
+        let domain = match domain {
+            Ok(domain) => domain,
+            Err(why) => {
+                return (json!({"error": format!("{:?} {why}", request.name)}), String::new());
+            }
+        };
+        let name = stored_name(&request.name);
+        let drawn = || domain.at(job.seed.child("suggest").child(&name).unit_interval());
+        let value = job.config.get(&name).and_then(|it| domain.nearest(it)).unwrap_or_else(drawn);
+        let answer = match &domain {
+            Domain::Choice(all) => json!({"choice": all.iter().position(|it| *it == value)}),
+            _ => json!({"value": json(&value)}),
+        };
+        let line = format!("suggest: {} = {value}", request.name);
+        job.hosting.trace.inspect(|trace| trace(&line));
+        self.suggestions += 1;
+        self.new.suggested.insert(name, Suggestion { domain, value });
+        (answer, line + "\n")
+    }
+
+    /// Returns a warning for each attribute that does not fit.
+    pub(super) fn store(&mut self, attributes: BTreeMap<String, Json>) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (name, value) in attributes {
+            let others = self.attribute_bytes.iter().filter(|it| *it.0 != name).map(|it| it.1);
+            let (mut text, room) =
+                (value.to_string(), ATTRIBUTE_BYTES_MAX.saturating_sub(others.sum()));
+            if name.len() + text.len() > room {
+                warnings.push(format!(
+                    "attribute {name:?} is not kept: a trial has 64 KiB for them; save larger values in \
+                     wallaby.folder()"
+                ));
+                if !self.attribute_bytes.contains_key(&name) {
+                    continue;
+                }
+                // Its earlier value is outdated.
+                text = Json::Null.to_string();
+            }
+            self.attribute_bytes.insert(name.clone(), name.len() + text.len());
+            self.new.attributes.insert(name, text);
+        }
+        warnings
+    }
+
+    pub(super) fn take(&mut self) -> Option<Annotations> {
+        Some(std::mem::take(&mut self.new)).filter(|it| *it != Annotations::default())
+    }
+}

@@ -1,0 +1,157 @@
+//! `model.family = "auto"`: the families, search space, first trials and validation scheme that suit
+//! the data. They are written into the study as defaults, so a stored study has them spelled out.
+
+use super::node::{Content, Table};
+use super::overrides::{inner, replace, set_default};
+use super::report::Report;
+use super::{Mistakes, SECTIONS, StudyFile, check};
+use wallaby_core::models::FAMILY;
+use wallaby_data::Problem;
+use wallaby_train::Declared;
+
+pub(super) const AUTO: &str = "auto";
+
+/// Up to so many rows, and so many values in all, a table is cross-validated.
+const FOLDED_ROWS_MAX: usize = 20_000;
+const FOLDED_VALUES_MAX: usize = 1_000_000;
+
+/// Trees need all rows on one node. Beyond so many values only the MLP is searched, over partitions.
+const BOOSTED_VALUES_MAX: usize = 250_000_000;
+
+/// From so many images on, a ResNet is tried as well.
+const RESNET_ROWS_MIN: usize = 10_000;
+
+/// A study whose families are still to be chosen.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Pending {
+    root: Table,
+    families: Vec<Declared>,
+}
+
+impl Pending {
+    /// If `root` says `auto`, it names every candidate from here on, so that its keys can be checked.
+    pub(super) fn take(root: &mut Table, families: &[Declared]) -> Option<Self> {
+        let family = inner(root, &["model"])?.get(FAMILY)?;
+        let pending = (family.content == Content::Text(AUTO.to_owned()))
+            .then(|| Self { root: root.clone(), families: families.to_vec() })?;
+        replace(
+            root,
+            "model.family",
+            r#"["linear", "mlp", "trees", "cnn", "resnet", "recurrent"]"#,
+        );
+        Some(pending)
+    }
+}
+
+impl StudyFile {
+    /// The study with `auto` resolved for data of so many rows, test rows aside; `None` without `auto`.
+    ///
+    /// # Errors
+    /// It sets a hyperparameter that none of the chosen families has.
+    pub(crate) fn resolved(
+        &self,
+        problem: &Problem,
+        rows: usize,
+    ) -> Result<Option<Self>, Mistakes> {
+        let Some(Pending { mut root, families }) = self.auto.clone() else { return Ok(None) };
+        choose(&mut root, problem, rows);
+        let mut report = Report::new(&self.file, SECTIONS);
+        let chosen = check(&root, &self.file, &families, &mut report);
+        let StudyFile { mut data, models, search, objective, budget, .. } =
+            report.finish(chosen)?;
+        data.confine(self.data.spec.source.confined_to.clone());
+        Ok(Some(Self { data, models, search, objective, budget, auto: None, ..self.clone() }))
+    }
+}
+
+fn choose(root: &mut Table, problem: &Problem, rows: usize) {
+    let (inputs, width) = (&problem.inputs, problem.inputs.width());
+    let values = rows * (width.numbers + width.categories) * inputs.steps.max(1) as usize;
+    let is_table = inputs.image.is_none() && inputs.steps <= 1;
+    let families = match () {
+        () if inputs.image.is_some() && rows >= RESNET_ROWS_MIN => vec!["cnn", "resnet"],
+        () if inputs.image.is_some() => vec!["cnn"],
+        () if values > BOOSTED_VALUES_MAX => vec![if is_table { "mlp" } else { "recurrent" }],
+        () if is_table => vec!["linear", "mlp", "trees"],
+        () => vec!["linear", "recurrent", "trees"],
+    };
+    replace(root, "model.family", &format!("{families:?}"));
+    if !is_table || families.len() == 1 {
+        return;
+    }
+    let is_set = |section, keys: &[&str]| {
+        inner(root, &[section]).is_some_and(|it| keys.iter().any(|key| it.contains_key(*key)))
+    };
+    let validates = is_set("data", &["validation", "split", "folds", "partitions"]);
+    let (has_space, has_policy) = (is_set("search", &["space"]), is_set("search", &["policy"]));
+    // A handful of groups or times may not fill the folds.
+    let is_plain = !is_set("data", &["time", "group"]);
+    if !validates
+        && rows >= 10
+        && rows <= FOLDED_ROWS_MAX
+        && values <= FOLDED_VALUES_MAX
+        && is_plain
+    {
+        set_default(root, "data.folds", "5");
+    } else if !validates && rows > FOLDED_ROWS_MAX {
+        set_default(root, "data.validation", "0.1");
+    }
+    set_default(root, "budget.epochs", "30");
+    set_default(root, "objective.average", "5");
+    if !has_policy {
+        set_default(root, "search.patience", "5");
+    }
+    if !has_space {
+        for_tables(root, rows);
+    }
+}
+
+/// The searched hyperparameters of tables, unless the file fixes them.
+const SPACE: [(&str, &str); 10] = [
+    ("learning_rate", r#"{ low = 5e-4, high = 5e-2, scale = "log" }"#),
+    ("weight_decay", r#"{ low = 1e-3, high = 1.0, scale = "log" }"#),
+    ("hidden", "[[64], [128, 128], [256, 128]]"),
+    ("dropout", "{ low = 0.0, high = 0.4 }"),
+    ("tree_depth", "{ low = 2, high = 10 }"),
+    ("shrinkage", r#"{ low = 0.02, high = 0.2, scale = "log" }"#),
+    ("row_share", "{ low = 0.5, high = 1.0 }"),
+    ("column_share", "{ low = 0.2, high = 1.0 }"),
+    ("leaf_weight", r#"{ low = 0.1, high = 20.0, scale = "log" }"#),
+    ("leaf_penalty", r#"{ low = 0.1, high = 30.0, scale = "log" }"#),
+];
+
+/// The first trials: a family, and its values in the order of [`SPACE`].
+const FIRST: [(&str, [&str; 10]); 7] = [
+    ("trees", ["", "", "", "", "6", "0.05", "0.8", "0.6", "1.0", "1.0"]),
+    ("mlp", ["3e-3", "0.05", "[128, 128]", "0.1", "", "", "", "", "", ""]),
+    ("linear", ["2e-2", "0.02", "", "", "", "", "", "", "", ""]),
+    ("trees", ["", "", "", "", "3", "0.08", "0.7", "0.4", "0.5", "3.0"]),
+    ("mlp", ["8e-3", "0.2", "[64]", "0.2", "", "", "", "", "", ""]),
+    ("trees", ["", "", "", "", "9", "0.04", "0.7", "0.8", "3.0", "1.0"]),
+    ("mlp", ["3e-3", "0.01", "[256, 128]", "0.0", "", "", "", "", "", ""]),
+];
+
+fn for_tables(root: &mut Table, rows: usize) {
+    let fixed = inner(root, &["model"]).cloned().unwrap_or_default();
+    let is_free = |name: &str| !fixed.contains_key(name);
+    for (name, domain) in SPACE.into_iter().filter(|(name, _)| is_free(name)) {
+        set_default(root, &format!("search.space.{name}"), domain);
+    }
+    let first = FIRST.map(|(family, values)| {
+        let values =
+            SPACE.iter().zip(values).filter(|((name, _), it)| is_free(name) && !it.is_empty());
+        let values: String =
+            values.map(|((name, _), value)| format!(", {name} = {value}")).collect();
+        format!("{{ family = {family:?}{values} }}")
+    });
+    // Constraints might exclude them.
+    if inner(root, &["search"]).is_none_or(|search| !search.contains_key("constraints")) {
+        set_default(root, "search.first", &format!("[{}]", first.join(", ")));
+    }
+    // Some thirty steps an epoch at least, with weights averaged over about one epoch.
+    let batch = (rows / 64).next_power_of_two().clamp(8, 256);
+    let decay = (1.0 - batch as f64 / rows.max(1) as f64).clamp(0.9, 0.999);
+    set_default(root, "model.batch_size", &batch.to_string());
+    set_default(root, "model.average", &format!("{decay:.3}"));
+    set_default(root, "model.optimizer", r#""adamw""#);
+}

@@ -1,0 +1,239 @@
+//! Cross-validation of any built-in family: a trial's state holds one model for each fold.
+
+use crate::checkpoint::CheckpointError;
+use crate::family::{Family, Metrics, Trained, Unit};
+use crate::{DeviceKind, UnitError};
+use std::ops::Range;
+use wallaby_core::ids::Digest;
+use wallaby_core::parameter::Parameter;
+use wallaby_core::value::Config;
+use wallaby_data::{Folds, PartitionRows, Problem, RowsLost, Target, Width};
+
+/// The start of a state, with its version. A byte follows that says whether only the last model
+/// predicts; then each model, after its length as eight little-endian bytes.
+const MAGIC: &[u8] = b"wallaby folds 1\n";
+
+/// A family that is trained and validated once for each fold of the study's only partition.
+#[derive(Clone, Copy)]
+pub struct Folded<'a> {
+    /// What each fold trains.
+    pub family: &'a dyn Family,
+    /// The rows of each fold.
+    pub folds: &'a Folds,
+}
+
+/// The models of a state.
+pub(crate) struct Models<'a> {
+    all: Vec<&'a [u8]>,
+    /// Folds by time: the earlier models have not seen the recent rows.
+    only_last_predicts: bool,
+}
+
+impl<'a> Models<'a> {
+    /// `None` for a state of one model.
+    pub(crate) fn of(state: &'a [u8]) -> Option<Result<Self, CheckpointError>> {
+        let read = |body: &'a [u8]| {
+            let ((only_last, mut rest), mut all) = (body.split_first()?, Vec::new());
+            while !rest.is_empty() {
+                let (length, after) = rest.split_first_chunk()?;
+                let (model, after) = after.split_at_checked(u64::from_le_bytes(*length) as usize)?;
+                all.push(model);
+                rest = after;
+            }
+            (!all.is_empty()).then_some(Self { all, only_last_predicts: *only_last == 1 })
+        };
+        let cut_off = || CheckpointError::Unreadable("its folds are cut off".to_owned());
+        Some(read(state.strip_prefix(MAGIC)?).ok_or_else(cut_off))
+    }
+
+    /// The places of the models whose predictions are averaged.
+    fn predicting(&self) -> Range<usize> {
+        (if self.only_last_predicts { self.all.len() - 1 } else { 0 })..self.all.len()
+    }
+
+    pub(crate) fn exported(&self) -> &[&'a [u8]] {
+        &self.all[self.predicting()]
+    }
+}
+
+impl Folded<'_> {
+    fn models<'a>(&self, unit: &Unit<'a>) -> Result<Option<Models<'a>>, CheckpointError> {
+        let Some(state) = unit.state else { return Ok(None) };
+        let (models, expected) = (Models::of(state).transpose()?, self.folds.validation().count());
+        match models.as_ref().map_or(1, |models| models.all.len()) {
+            found if found == expected => Ok(models),
+            found => {
+                let (found, expected) = (found.to_string(), expected.to_string());
+                Err(CheckpointError::Mismatch { kind: "folds", found, expected })
+            }
+        }
+    }
+
+    /// Calls `work` with each fold's unit, and its training or validation rows.
+    fn each<T>(
+        &self,
+        unit: &Unit<'_>,
+        all: &dyn PartitionRows,
+        trains: bool,
+        work: impl Fn(&Unit<'_>, &dyn PartitionRows) -> Result<T, UnitError>,
+    ) -> Result<Vec<(usize, T)>, UnitError> {
+        let (models, expected) = (self.models(unit)?, self.folds.blocks.iter().sum::<usize>());
+        if all.rows() != expected {
+            let reason = format!("has {} rows, expected the {expected} of its folds", all.rows());
+            return Err(UnitError::BadPartition { reason });
+        }
+        let fold = |(fold, held_out): (usize, Range<usize>)| {
+            let rows = if trains { self.folds.training(&held_out) } else { held_out.collect() };
+            let key = |it: Digest| {
+                Digest::of(&[&it.0[..], &fold.to_le_bytes(), &[trains.into()]].concat())
+            };
+            let unit =
+                Unit { partition: unit.partition.map(key), ..of_fold(unit, fold, models.as_ref()) };
+            Ok((rows.len(), work(&unit, &Subset::of(all, rows))?))
+        };
+        self.folds.validation().enumerate().map(fold).collect()
+    }
+}
+
+fn of_fold<'a>(unit: &Unit<'a>, fold: usize, models: Option<&Models<'a>>) -> Unit<'a> {
+    let name = format!("fold {fold}");
+    Unit {
+        trial_seed: unit.trial_seed.child(&name),
+        unit_seed: unit.unit_seed.child(&name),
+        state: models.map(|models| models.all[fold]),
+        ..*unit
+    }
+}
+
+/// The mean of each metric over the folds that have it, weighted by their rows.
+fn mean<'a>(folds: impl Iterator<Item = (usize, &'a Metrics)>) -> Metrics {
+    let mut sums = std::collections::BTreeMap::<&String, (f64, f64)>::new();
+    for (rows, metrics) in folds {
+        for (name, value) in metrics {
+            let (sum, weight) = sums.entry(name).or_default();
+            (*sum, *weight) = (*sum + value * rows as f64, *weight + rows as f64);
+        }
+    }
+    sums.into_iter().map(|(name, (sum, weight))| (name.clone(), sum / weight)).collect()
+}
+
+impl Family for Folded<'_> {
+    fn name(&self) -> &'static str {
+        self.family.name()
+    }
+
+    fn parameters(&self) -> Vec<Parameter> {
+        self.family.parameters()
+    }
+
+    /// One model computes at a time, beside the old and the new states of all.
+    fn memory(
+        &self,
+        config: &Config,
+        problem: &Problem,
+        device: DeviceKind,
+        rows: u64,
+    ) -> Result<u64, UnitError> {
+        let others = self.family.memory(config, problem, device, 0)?;
+        let others = others.saturating_mul(self.folds.blocks.len() as u64 - 1);
+        Ok(self.family.memory(config, problem, device, rows)?.saturating_add(others))
+    }
+
+    fn train(&self, unit: &Unit<'_>, all: &dyn PartitionRows) -> Result<Trained, UnitError> {
+        let folds = self.each(unit, all, true, |unit, rows| self.family.train(unit, rows))?;
+        let metrics = mean(folds.iter().map(|(rows, trained)| (*rows, &trained.metrics)));
+        let mut state = [MAGIC, &[self.folds.by_time.into()]].concat();
+        for (_, trained) in folds {
+            state.extend((trained.state.len() as u64).to_le_bytes());
+            state.extend(trained.state);
+        }
+        Ok(Trained { state, metrics })
+    }
+
+    fn validate(&self, unit: &Unit<'_>, all: &dyn PartitionRows) -> Result<Metrics, UnitError> {
+        let folds = self.each(unit, all, false, |unit, rows| self.family.validate(unit, rows))?;
+        Ok(mean(folds.iter().map(|(rows, metrics)| (*rows, metrics))))
+    }
+
+    fn predict_validation(
+        &self,
+        unit: &Unit<'_>,
+        all: &dyn PartitionRows,
+    ) -> Result<Vec<f32>, UnitError> {
+        let folds = self.each(unit, all, false, |unit, rows| self.family.predict(unit, rows))?;
+        Ok(folds.into_iter().flat_map(|(_, answers)| answers).collect())
+    }
+
+    fn predict(&self, unit: &Unit<'_>, rows: &dyn PartitionRows) -> Result<Vec<f32>, UnitError> {
+        let models = self.models(unit)?;
+        let folds = models.as_ref().map_or(0..1, Models::predicting);
+        averaged(folds.map(|fold| self.family.predict(&of_fold(unit, fold, models.as_ref()), rows)))
+    }
+}
+
+/// The mean of several models' predictions.
+///
+/// # Errors
+/// The first of `all`.
+pub fn averaged<E>(all: impl Iterator<Item = Result<Vec<f32>, E>>) -> Result<Vec<f32>, E> {
+    let (mut sums, mut count) = (Vec::new(), 0.0);
+    for answers in all {
+        let answers = answers?;
+        sums.resize(answers.len(), 0.0);
+        sums.iter_mut().zip(answers).for_each(|(sum, answer)| *sum += f64::from(answer));
+        count += 1.0;
+    }
+    Ok(sums.into_iter().map(|sum| (sum / count) as f32).collect())
+}
+
+/// Some rows of a partition, without a copy of their inputs.
+#[derive(Debug)]
+struct Subset<'a> {
+    all: &'a dyn PartitionRows,
+    rows: Vec<usize>,
+    target: Target,
+}
+
+impl<'a> Subset<'a> {
+    fn of(all: &'a dyn PartitionRows, rows: Vec<usize>) -> Self {
+        Self { all, target: all.target().of_rows(&rows), rows }
+    }
+
+    fn places(&self, examples: &[usize]) -> Vec<usize> {
+        examples.iter().map(|example| self.rows[*example]).collect()
+    }
+}
+
+impl PartitionRows for Subset<'_> {
+    fn width(&self) -> Width {
+        self.all.width()
+    }
+
+    fn steps(&self) -> usize {
+        self.all.steps()
+    }
+
+    fn target(&self) -> &Target {
+        &self.target
+    }
+
+    fn is_whole(&self) -> bool {
+        self.all.is_whole()
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.all.memory_bytes()
+    }
+
+    fn numbers(&self, examples: &[usize], take: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
+        self.all.numbers(&self.places(examples), take)
+    }
+
+    fn categories(&self, examples: &[usize], take: &mut dyn FnMut(&[i32])) -> Result<(), RowsLost> {
+        self.all.categories(&self.places(examples), take)
+    }
+
+    fn pixels(&self, examples: &[usize], take: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
+        self.all.pixels(&self.places(examples), take)
+    }
+}
