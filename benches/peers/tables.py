@@ -3,7 +3,7 @@
     pip install pandas scikit-learn
     python3 benches/peers/tables.py target/release/wallaby houses.csv median_house_value
 
-Both learn from the same four fifths of the rows and are scored on the others.
+Both get the same four fifths of the rows, and are scored on the others, which no search sees.
 """
 
 import argparse
@@ -52,9 +52,9 @@ def with_scikit_learn(learn, held, target, is_values):
 
 
 def with_wallaby(arguments, folder, family, is_values):
-    """The score of the best trial."""
+    """The test score of the best trial."""
     study = {
-        "data": {"path": "learn.csv", "validation": "held.csv", "target": arguments.target},
+        "data": {"path": "learn.csv", "test": "held.csv", "target": arguments.target},
         "model": {"family": family},
         "objective": {"metric": "rmse" if is_values else "accuracy"},
         "budget": {"trials": arguments.trials, "epochs": arguments.epochs},
@@ -63,7 +63,7 @@ def with_wallaby(arguments, folder, family, is_values):
     command = [os.path.abspath(arguments.wallaby), "run", f"{family}.json", "--run", family, "--quiet"]
     subprocess.run(command, cwd=folder, check=True, stdout=subprocess.DEVNULL)
     best = json.loads((folder / family / "best" / "config.json").read_text())
-    return best["metrics"][study["objective"]["metric"]]
+    return best["test"][study["objective"]["metric"]]
 
 
 def main():

@@ -19,6 +19,7 @@ mod examples;
 mod export;
 mod faults;
 mod file_faults;
+mod folds;
 mod full_disk;
 mod going_on;
 mod large_run;

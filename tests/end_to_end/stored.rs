@@ -13,7 +13,7 @@ use std::path::Path;
 /// Every format up to the current one: a new format without a fixture fails these tests.
 const FORMATS: std::ops::RangeInclusive<u16> = 1..=wallaby_core::record::FORMAT;
 
-fn unpack(format: u16) -> Sandbox {
+fn unpack(format: impl std::fmt::Display) -> Sandbox {
     let path = format!("tests/fixtures/format-{format}.tar.gz");
     let file = File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
     let sandbox = Sandbox::new();

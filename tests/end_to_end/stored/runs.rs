@@ -2,31 +2,41 @@
 
 use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack};
 use crate::raw_data::python;
+use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
 use wallaby_actors::journal::read_journal;
 
 fn reads_resumes_and_extends(format: u16, study: &str) {
-    let sandbox = unpack(format);
+    continues(&unpack(format), format, study, 6);
+}
+
+fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
     let (finished, killed) = (format!("{study}-1"), format!("{study}-2"));
     let path = |name: &str| format!("runs/{name}");
     sandbox.copy(&path(&killed), "copy");
-    assert_whole(&sandbox, &killed, "copy");
-    assert_whole(&sandbox, &finished, &path(&finished));
+    assert_whole(sandbox, &killed, "copy");
+    assert_whole(sandbox, &finished, &path(&finished));
 
     let resume = match format {
         1 => format!("resume runs/{killed}"),
         _ => format!("run {study}.json"),
     };
-    let is_same_class = !succeed(&sandbox, &resume).err.contains("numerics class changes");
-    assert_continued(&sandbox, &killed, &path(&killed), 6);
-    if is_same_class || study == "function" {
+    let is_same_class = !succeed(sandbox, &resume).err.contains("numerics class changes");
+    assert_continued(sandbox, &killed, &path(&killed), trials);
+    if is_same_class || ["function", "dynamic", "lag"].contains(&study) {
         assert_eq!(sandbox.hashes(&path(&killed)), sandbox.hashes(&path(&finished)), "{study}");
-        succeed(&sandbox, &format!("verify runs/{killed}"));
+        succeed(sandbox, &format!("verify runs/{killed}"));
     }
     if study != "grid" {
-        succeed(&sandbox, &format!("extend runs/{finished} --trials +2"));
-        assert_continued(&sandbox, &finished, &path(&finished), 8);
+        succeed(sandbox, &format!("extend runs/{finished} --trials +2"));
+        assert_continued(sandbox, &finished, &path(&finished), trials + 2);
     }
+}
+
+#[test]
+fn folds_ensembles_lag_rules_and_dynamic_spaces_are_read_resumed_and_extended() {
+    let sandbox = unpack("3-search");
+    ["auto", "dynamic", "lag"].into_iter().for_each(|study| continues(&sandbox, 3, study, 14));
 }
 
 #[test]
