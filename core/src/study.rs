@@ -401,7 +401,10 @@ impl Study {
             proposed.retain(|name, _| {
                 self.creation.spec.models.0.iter().all(|it| !it.contains_key(name))
             });
-            trial.definition = Some(Definition::new(proposed).into());
+            trial.definition = Some(
+                Definition::new(proposed, self.enqueued.front().cloned().unwrap_or_default())
+                    .into(),
+            );
         }
         self.trials.push(trial);
         if from.is_none() {

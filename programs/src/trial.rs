@@ -65,6 +65,10 @@ pub fn run_epoch(
             resident.map_or_else(|| TrialProcess::start(job, kind, state, epochs), Ok)?;
         let checkpoint = trial.train(job, before, epochs, &mut output);
         output.annotations = trial.annotator.take();
+        if hosting.is_dynamic() && (checkpoint.is_err() || output.exit.is_some()) {
+            // It may have asked for nothing.
+            output.annotations.get_or_insert_default();
+        }
         Ok((checkpoint?, trial))
     })();
     let is_announced = |it: &Exit| !it.early || it.returned.is_some() || it.pruned.is_some();
@@ -187,6 +191,10 @@ impl TrialProcess {
         };
         if !checkpoint.has_ended && checkpoint.reports >= epochs {
             checkpoint.has_ended = self.await_exit(job, epochs)?;
+            if !checkpoint.has_ended && job.hosting.is_dynamic() {
+                // Its reports must not compete with the values that other trials return.
+                output.exit = Some(Exit { pruned: Some(true), ..Exit::default() });
+            }
         }
         if checkpoint.has_ended {
             let returned = self.reports.returned()?;

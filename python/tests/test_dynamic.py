@@ -99,6 +99,29 @@ class Dynamic(InThisProcess):
         whole = wallaby.run(lambda trial: objective(trial, False), trials=7)
         self.assertEqual((whole.best.trial, whole.best.value), (6, 94))
 
+    def test_a_name_with_a_range_in_each_branch_is_not_pushed_to_their_ends(self):
+        def objective(trial):
+            if trial.number == 19:
+                return -1
+            low, high = (1e-6, 1e-3) if trial.suggest_categorical("adam", [True, False]) else (1e-2, 1)
+            return abs(trial.suggest_float("rate", low, high, log=True) - 1e-4)
+
+        study = wallaby.run(objective, trials=20, settings={"search.first": [{"adam": True, "rate": 5}]})
+        self.assertEqual(len({row["rate"] for row in rows_of(study)}), 20)
+        self.assertEqual((study.best.trial, study.best.config), (19, {}))
+        self.assertIn("enqueued rate = 5 was not used", self.errors.getvalue())
+
+    def test_a_trial_that_is_cut_off_by_epochs_ranks_after_those_that_return(self):
+        def objective(trial):
+            for step in range(2 + 2 * trial.number):
+                trial.report(0, step)
+                trial.should_prune()
+            return 10 + trial.suggest_int("wide", -(2**63), 2**63 - 1) % 2
+
+        rows = rows_of(wallaby.run(objective, trials=2, epochs=3))
+        self.assertEqual([(row["rank"], row["end"]) for row in rows], [(1, "completed"), (2, "stopped")])
+        self.assertGreater(abs(rows[0]["wide"]), 2**32)
+
     def test_a_tuple_has_one_value_for_each_direction(self):
         def objective(trial):
             x = trial.suggest_float("x", 0, 1)

@@ -61,6 +61,8 @@ class Trial:
 
     def suggest_int(self, name: str, low: int, high: int, step: int = 1, log: bool = False) -> int:
         """An integer from `low` to `high`, both included."""
+        if not -(2**63) <= low <= 2**63 - 1 or high > 2**63 - 1:
+            raise ValueError(f"{name!r} ranges from {low} to {high}, expected 64-bit integers")
         return int(self._suggest_number(name, "int", int(low), int(high), None if step == 1 else int(step), log))
 
     def suggest_categorical(self, name: str, choices: Sequence[_Choice]) -> _Choice:
@@ -145,7 +147,9 @@ class Trial:
     def set_user_attr(self, key: str, value: Any) -> None:
         """Stores a value with the trial: as JSON if it is plain data, else as its `repr`."""
         self._attributes[key] = value
-        if not self._is_pruned:
+        if self._is_pruned:
+            warnings.warn(f"attribute {key!r} is not kept: set it before should_prune", stacklevel=2)
+        else:
             programs.store({key: value})
 
     def __getattr__(self, name: str) -> Any:

@@ -6,6 +6,7 @@ processes that train.
 """
 
 import gc
+import itertools
 import json
 import os
 import pathlib
@@ -224,7 +225,10 @@ def print_error(error):
     trace, own = error.__traceback__, os.path.dirname(os.path.abspath(__file__))
     while trace and trace.tb_next and trace.tb_frame.f_code.co_filename.startswith(own):
         trace = trace.tb_next
-    traceback.print_exception(type(error), error, trace)
+    # A wrong call of the trial's methods is the caller's error.
+    files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(trace)]
+    own_calls = len(list(itertools.takewhile(lambda file: file == dynamic.__file__, reversed(files))))
+    traceback.print_exception(type(error), error, trace, limit=len(files) - own_calls or None)
 
 
 def _main():

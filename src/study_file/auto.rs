@@ -57,8 +57,11 @@ impl StudyFile {
         choose(&mut root, problem, rows);
         let mut report = Report::new(&self.file, SECTIONS);
         let chosen = check(&root, &self.file, &families, &mut report);
-        let StudyFile { mut data, models, search, objective, budget, .. } =
+        let StudyFile { mut data, models, mut search, objective, budget, .. } =
             report.finish(chosen)?;
+        if !self.stated.contains("search.first") {
+            search.first.retain(|config| search.space.permits(&models.complete(config.clone())));
+        }
         data.confine(self.data.spec.source.confined_to.clone());
         Ok(Some(Self { data, models, search, objective, budget, auto: None, ..self.clone() }))
     }
@@ -97,7 +100,9 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
         set_default(root, "data.validation", "0.1");
     }
     set_default(root, "budget.epochs", "30");
-    set_default(root, "objective.average", "5");
+    let keep = inner(root, &["objective"]).and_then(|it| it.get("keep")).map(|it| &it.content);
+    let members = if let Some(Content::Int(keep)) = keep { (*keep).clamp(1, 5) } else { 5 };
+    set_default(root, "objective.average", &members.to_string());
     if !has_policy {
         set_default(root, "search.patience", "5");
     }
@@ -144,10 +149,7 @@ fn for_tables(root: &mut Table, rows: usize) {
             values.map(|((name, _), value)| format!(", {name} = {value}")).collect();
         format!("{{ family = {family:?}{values} }}")
     });
-    // Constraints might exclude them.
-    if inner(root, &["search"]).is_none_or(|search| !search.contains_key("constraints")) {
-        set_default(root, "search.first", &format!("[{}]", first.join(", ")));
-    }
+    set_default(root, "search.first", &format!("[{}]", first.join(", ")));
     // Some thirty steps an epoch at least, with weights averaged over about one epoch.
     let batch = (rows / 64).next_power_of_two().clamp(8, 256);
     let decay = (1.0 - batch as f64 / rows.max(1) as f64).clamp(0.9, 0.999);

@@ -89,3 +89,15 @@ fn auto_leaves_what_the_file_sets_and_folds_refuse_a_second_validation_scheme() 
     let both = sandbox.wallaby(&["check", "study.toml", "--set", "data.folds=3"]).finish();
     both.complains("data.validation: conflicts with data.folds");
 }
+
+#[test]
+fn a_class_with_fewer_rows_than_folds_keeps_its_auc() {
+    let sandbox = with_table(
+        "folds = 5\n[model]\nfamily = \"linear\"\nlearning_rate = 0.1\n\
+         [objective]\nmetric = \"auc\"\n[budget]\ntrials = 1\n",
+    );
+    let row = |row| format!("{},{}\n", noise(row, 0) + if row < 3 { 1.5 } else { 0.0 }, row < 3);
+    sandbox.write("table.csv", (0..200).map(row).fold("x,y\n".to_owned(), |all, row| all + &row));
+    sandbox.run("run", &["--set", "data.kinds.x=number"]);
+    assert_eq!(best(&sandbox, "run")["objective"], 1.0);
+}

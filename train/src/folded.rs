@@ -2,6 +2,7 @@
 
 use crate::checkpoint::CheckpointError;
 use crate::family::{Family, Metrics, Trained, Unit};
+use crate::scoring::unrestored;
 use crate::{DeviceKind, UnitError};
 use std::ops::Range;
 use wallaby_core::ids::Digest;
@@ -150,9 +151,21 @@ impl Family for Folded<'_> {
         Ok(Trained { state, metrics })
     }
 
+    /// Over the predictions of all folds together: one fold may lack a class, and with it AUC or recall.
     fn validate(&self, unit: &Unit<'_>, all: &dyn PartitionRows) -> Result<Metrics, UnitError> {
-        let folds = self.each(unit, all, false, |unit, rows| self.family.validate(unit, rows))?;
-        Ok(mean(folds.iter().map(|(rows, metrics)| (*rows, metrics))))
+        match self.predict_validation(unit, all) {
+            Ok(answers) if answers.iter().all(|it| it.is_finite()) => {
+                let rows: Vec<usize> = self.folds.validation().flatten().collect();
+                Ok(unrestored(&answers, unit.problem, &all.target().of_rows(&rows)))
+            }
+            // The family knows its own metrics, and how to tell that it has diverged.
+            Ok(_) | Err(UnitError::NoPrediction { .. }) => {
+                let folds =
+                    self.each(unit, all, false, |unit, rows| self.family.validate(unit, rows))?;
+                Ok(mean(folds.iter().map(|(rows, metrics)| (*rows, metrics))))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     fn predict_validation(

@@ -12,14 +12,19 @@ const RESAMPLED_MAX: usize = 4096;
 
 /// The metrics of class probabilities or predicted values, in the units of the data file.
 pub fn of_predictions(predictions: &[f32], problem: &Problem, target: &Target) -> Metrics {
-    let logit = |probability: &f32| libm::logf(probability.max(f32::MIN_POSITIVE));
+    let mut metrics = unrestored(predictions, problem, target);
+    problem.restore_metrics(&mut metrics);
+    metrics
+}
+
+/// The same in the units of the partitions.
+pub(crate) fn unrestored(predictions: &[f32], problem: &Problem, target: &Target) -> Metrics {
+    let logit = |probability: &f32| libm::logf(probability.clamp(f32::MIN_POSITIVE, 1.0));
     let outputs: Vec<f32> = match target {
         Target::Classes(_) => predictions.iter().map(logit).collect(),
         Target::Values(_) => predictions.to_vec(),
     };
-    let mut metrics = of_outputs(&outputs, problem, target);
-    problem.restore_metrics(&mut metrics);
-    metrics
+    of_outputs(&outputs, problem, target)
 }
 
 /// The bootstrap standard error of one such metric; `None` if too few resamples have it.

@@ -110,15 +110,11 @@ impl Suggestions {
         let through = if is_designing { 0 } else { rests_on(study, trial) };
         let known = (0..through).map(|other| self.result(study, other, through));
         let Some(known) = known.collect::<Option<Vec<_>>>() else { return Next::Wait };
-        let (space, history) = dynamic::inferred(study, &known);
+        let dynamic::Inferred { space, history, is_static } = dynamic::inferred(study, &known);
         let planned = u32::try_from(study.trials_max()).unwrap_or(u32::MAX);
         let ask = Ask { space: &space, models, history: &history, seed: *seed, trial, planned };
         let kind = match SamplerKind::fit_for(&space, search.policy, planned) {
-            SamplerKind::Gp | SamplerKind::Grid
-                if chooses_sampler && space.conditions.is_empty() =>
-            {
-                SamplerKind::Gp
-            }
+            SamplerKind::Gp | SamplerKind::Grid if chooses_sampler && is_static => SamplerKind::Gp,
             _ => search.sampler,
         };
         // The function draws what is not proposed.

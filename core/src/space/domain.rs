@@ -178,7 +178,7 @@ impl Domain {
             }
             Domain::Int { low, high, scale: Scale::Linear, .. } => {
                 let width = (high.abs_diff(*low) as f64) + 1.0;
-                Value::Int(low.saturating_add((unit * width) as i64).min(*high))
+                Value::Int(low.saturating_add_unsigned((unit * width) as u64).min(*high))
             }
             Domain::Int { low, high, scale: Scale::Log, .. } => {
                 // Half a step of margin on both sides, so that the ends are as likely as the rest.

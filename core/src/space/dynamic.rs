@@ -51,7 +51,7 @@ impl Space {
 }
 
 impl Domain {
-    /// The value of this domain that is nearest to `wish`; `None` if none is near.
+    /// The value of this domain that is nearest to `wish`; `None` if that is out of its range.
     pub fn nearest(&self, wish: &Value) -> Option<Value> {
         let (low, high, scale) = match self {
             Domain::Choice(values) | Domain::Ordered(values) => {
@@ -60,7 +60,7 @@ impl Domain {
             }
             _ => self.range()?,
         };
-        let number = wish.as_f64()?.clamp(low, high);
+        let number = wish.as_f64().filter(|it| (low..=high).contains(it))?;
         Some(match (self, scale) {
             (_, Scale::Step(step)) => {
                 self.at((libm::round((number - low) / step) + 0.5) / self.values_len()? as f64)
@@ -131,11 +131,11 @@ mod tests {
     fn a_wish_becomes_the_nearest_value_of_the_range_that_is_asked_for() {
         let words = Domain::Choice(vec![1.0.into(), 1.into(), "a".into()]);
         for (domain, wish, nearest) in [
-            (int(0, 10, Scale::Linear), Value::Int(60), Some(Value::Int(10))),
+            (int(0, 10, Scale::Linear), Value::Int(60), None),
             (int(0, 10, Scale::Linear), 3.6.into(), Some(4.into())),
             (int(1, 10, Scale::Step(4.0)), 10.into(), Some(9.into())),
             (float(0.0, 1.0, Scale::Step(0.1)), 0.33.into(), Some(0.3.into())),
-            (float(1e-3, 1.0, Scale::Log), 0.into(), Some(1e-3.into())),
+            (float(1e-3, 1.0, Scale::Log), 1.into(), Some(1.0.into())),
             (float(0.0, 1.0, Scale::Linear), "a".into(), None),
             (words.clone(), 1.into(), Some(1.into())),
             (words, "b".into(), None),

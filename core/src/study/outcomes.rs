@@ -96,6 +96,16 @@ impl Study {
             }
             _ => {}
         }
+        let trial = &self.trials[id.0 as usize];
+        let definition = trial.definition.iter().filter(|_| trial.end == Some(End::Completed));
+        let ignored: Vec<String> = definition
+            .flat_map(|it| it.ignored())
+            .map(|(name, value)| format!("{name} = {value}"))
+            .collect();
+        if !ignored.is_empty() {
+            let why = "not used: the function asked for other values, or not for this name";
+            self.warn(&format!("enqueued {} was {why}", ignored.join(", ")), id);
+        }
         self.consider(id);
         let Some(keep) = self.creation.spec.keep else { return };
         // A retry or a larger budget may have reopened some.
@@ -155,10 +165,12 @@ impl Study {
         let Some(program) = &commit.output.program else { return };
         self.annotate(commit.unit, program.annotations.as_ref());
         self.repeated_epochs += u64::from(program.repeated_epochs);
-        for warning in &program.warnings {
-            if self.warnings.len() < WARNINGS_MAX || self.warnings.contains_key(warning) {
-                self.warnings.entry(warning.clone()).or_default().insert(commit.unit.trial);
-            }
+        program.warnings.iter().for_each(|warning| self.warn(warning, commit.unit.trial));
+    }
+
+    fn warn(&mut self, warning: &str, trial: TrialId) {
+        if self.warnings.len() < WARNINGS_MAX || self.warnings.contains_key(warning) {
+            self.warnings.entry(warning.to_owned()).or_default().insert(trial);
         }
     }
 }

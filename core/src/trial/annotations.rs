@@ -3,7 +3,7 @@
 use super::Trial;
 use crate::ids::Epoch;
 use crate::program::{Annotations, Suggestion};
-use crate::value::Config;
+use crate::value::{Config, Value};
 use std::collections::BTreeMap;
 
 /// The hyperparameters of a trial in a dynamic space.
@@ -13,11 +13,26 @@ pub(crate) struct Definition {
     pub(crate) proposed: Config,
     /// What the function has asked for, and in which epoch first.
     asked: BTreeMap<String, (Epoch, Suggestion)>,
+    /// Whether the function has said what it asked for, be it nothing.
+    is_known: bool,
+    /// What a user has enqueued of the proposal.
+    enqueued: Config,
 }
 
 impl Definition {
-    pub(crate) fn new(proposed: Config) -> Self {
-        Self { proposed, asked: BTreeMap::new() }
+    pub(crate) fn new(proposed: Config, enqueued: Config) -> Self {
+        Self { proposed, enqueued, ..Self::default() }
+    }
+
+    /// The enqueued values that the function has not used.
+    pub(crate) fn ignored(&self) -> impl Iterator<Item = (&String, &Value)> {
+        let is_used = |name: &String, wish: &Value| {
+            let given = self.asked.get(name).map(|it| &it.1.value);
+            given.is_some_and(|it| {
+                it == wish || it.as_f64().is_some_and(|it| Some(it) == wish.as_f64())
+            })
+        };
+        self.enqueued.iter().filter(move |(name, wish)| self.is_known && !is_used(name, wish))
     }
 
     /// What the function had asked for by the end of an epoch.
@@ -30,6 +45,7 @@ impl Trial {
     pub(crate) fn annotate(&mut self, annotations: &Annotations, epoch: Epoch) {
         self.attributes.extend(annotations.attributes.clone());
         let Some(definition) = &mut self.definition else { return };
+        definition.is_known = true;
         for (name, suggestion) in &annotations.suggested {
             let since = definition.asked.get(name).map_or(epoch, |it| it.0);
             definition.asked.insert(name.clone(), (since, suggestion.clone()));
@@ -43,7 +59,7 @@ impl Trial {
         let unused = definition.proposed.iter().filter(|it| !definition.asked.contains_key(it.0));
         for (name, value) in unused {
             // If it was killed before its first report, the proposal is all that is known of it.
-            match self.end.is_some() && !definition.asked.is_empty() {
+            match self.end.is_some() && definition.is_known {
                 true => self.config.remove(name),
                 false => self.config.insert(name.clone(), value.clone()),
             };
