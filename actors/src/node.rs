@@ -156,6 +156,7 @@ impl Node {
             name: NAME.to_owned(),
             numerics: args.numerics,
             replicas: 1,
+            is_archive: false,
             journal: args.journal.clone(),
             history: history.clone(),
             mail,

@@ -49,6 +49,7 @@ pub(crate) struct SchedulerArgs {
     pub(crate) term: Term,
     pub(crate) numerics: Digest,
     pub(crate) replicas: u32,
+    pub(crate) is_archive: bool,
     pub(crate) journal: Journal,
     pub(crate) history: History,
     pub(crate) mail: Arc<dyn Mail>,
@@ -90,7 +91,16 @@ impl Actor for Scheduler {
         myself: ActorRef<SchedulerMsg>,
         args: SchedulerArgs,
     ) -> Result<SchedulerState, ActorProcessingErr> {
-        let SchedulerArgs { term, numerics, replicas, journal, history, mail, directory } = args;
+        let SchedulerArgs {
+            term,
+            numerics,
+            replicas,
+            is_archive,
+            journal,
+            history,
+            mail,
+            directory,
+        } = args;
         let mut clock = Clock::start();
         let now = clock.now();
         let (node, mut leadership) = (journal.node(), journal.leadership());
@@ -99,6 +109,9 @@ impl Actor for Scheduler {
             let leader = Leader::new(catalog, term, numerics, replicas, now);
             (leader, catalog.node_name(node).unwrap_or_default().to_owned())
         });
+        if is_archive {
+            leader.archive_on(node);
+        }
         let elected = Happening::LeaderElected { node, name, term };
         leader.handle(now, ClusterEvent::Happened(elected, None));
         let appender = Appender::start(journal, directory.clone(), term, myself.clone());

@@ -68,7 +68,13 @@ impl Drop for Lease {
 impl Machine {
     /// With `memory` bytes for programs; see [`Capacity::new`] for `slots`.
     pub fn new(gpus: Gpus, memory: u64, slots: Option<u32>) -> Arc<Self> {
-        let cpus = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+        Self::with_cpus(None, gpus, memory, slots)
+    }
+
+    /// The same with so many of the machine's cores.
+    pub fn with_cpus(cpus: Option<u32>, gpus: Gpus, memory: u64, slots: Option<u32>) -> Arc<Self> {
+        let all = || std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+        let cpus = cpus.unwrap_or_else(all);
         let usage = Usage { milligpus: vec![0; gpus.ids.len()], ..Usage::default() };
         let machine = Arc::new(Self {
             capacity: Capacity::new(gpus.ids.len() as u32, cpus, memory, slots),

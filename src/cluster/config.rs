@@ -124,6 +124,12 @@ const SECTIONS: Sections = &[
                 "The folder for the home directories and download caches of user code; default: \
                  inside `data`, or /var/cache/wallaby if it runs as other users",
             ),
+            ("cpus", "The CPU cores that its trials share; default: all that it may use"),
+            (
+                "archive",
+                "true for the only voter of a cluster whose other nodes may all vanish: it keeps every \
+                 trial's last epoch, and never hands over its vote; default: false",
+            ),
         ],
     ),
 ];
@@ -194,6 +200,10 @@ pub(crate) struct NodeConfig {
     pub(crate) cache: Option<PathBuf>,
     /// Where studies may find shards.
     pub(crate) data_roots: Vec<String>,
+    /// The cores that its trials share; `None` for all.
+    pub(crate) cpus: Option<u32>,
+    /// Its folder outlasts those of all other nodes.
+    pub(crate) archive: bool,
 }
 
 impl ClusterConfig {
@@ -339,6 +349,8 @@ impl NodeConfig {
                 .flat_map(Field::items)
                 .filter_map(|it| variable_name(&it, &mut report))
                 .collect(),
+            cpus: section.get("cpus").and_then(|field| field.whole(1..=SLOTS_MAX, &mut report)),
+            archive: section.get("archive").and_then(|field| field.flag(&mut report)) == Some(true),
             cache: section
                 .get("cache")
                 .map(|_| path(&section, "cache", "a folder", folder, &mut report)),

@@ -24,7 +24,7 @@ use wallaby_links::port::PortError;
 use wallaby_links::secret::Secret;
 use wallaby_programs::Machine;
 use wallaby_programs::gpus::Gpus;
-use wallaby_train::{Devices, Registry, canary};
+use wallaby_train::{DeviceKind, Devices, Registry, canary};
 
 /// How long a node that is asked to end may take to hand over. Docker ends whoever takes ten seconds.
 const HAND_OVER: Duration = Duration::from_secs(8);
@@ -39,10 +39,14 @@ pub(crate) fn serve(
     say: impl Fn(&str),
 ) -> Result<Code, Error> {
     let memory = config.memory.unwrap_or_else(granted);
-    let machine = config
-        .python
-        .as_ref()
-        .map(|_| Machine::new(Gpus::discover(), memory, config.slots.map(|slots| slots.max(1))));
+    let machine = config.python.as_ref().map(|_| {
+        Machine::with_cpus(
+            config.cpus,
+            Gpus::discover(),
+            memory,
+            config.slots.map(|slots| slots.max(1)),
+        )
+    });
     let args = node_args(config, machine.clone(), registry)?;
     let pages = pages(config)?;
     quiet_panics_of_trainers();
@@ -91,14 +95,14 @@ async fn run(
     }
     let handed_over = tokio::select! {
         ended = node.ended() => ended.map(|()| true)?,
-        // It may be gone for good: nobody knows yet.
-        () = signals.next() => {
+        // It may be gone for good: nobody knows yet. An archive's folder outlasts those of the others.
+        () = signals.next() => !config.archive && {
             say(&format!("{name} hands over; on a second signal, it exits immediately\n"));
             tokio::select! {
                 done = node.hand_over(HAND_OVER) => done,
                 () = signals.next() => false,
             }
-        }
+        },
     };
     if handed_over {
         say(&format!("{name} has handed over and leaves\n"));
@@ -163,8 +167,9 @@ fn node_args(
     let numerics = canary(devices.first()).map_err(|error| Error::Unexpected(error.to_string()))?;
     let device = devices.kind().to_string();
     let capacity = machine.as_ref().map(|machine| machine.capacity());
-    let slots =
-        config.slots.unwrap_or_else(|| devices.slots().max(capacity.map_or(0, |it| it.gpus)));
+    let of_devices =
+        config.cpus.filter(|_| devices.kind() == DeviceKind::Cpu).unwrap_or(devices.slots());
+    let slots = config.slots.unwrap_or(of_devices.max(capacity.map_or(0, |it| it.gpus)));
     let memory = Memory::new(config.memory.unwrap_or_else(granted), slots.max(1));
     let programs = Programs::of(config)?;
     let found = programs.as_ref().map(|programs| programs.found.clone());
@@ -185,6 +190,7 @@ fn node_args(
         voters: config.voters,
         replace_after: config.replace_after,
         replicas: config.replicas,
+        is_archive: config.archive,
         slots,
         numerics,
         device,

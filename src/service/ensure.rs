@@ -16,7 +16,7 @@ use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
 use wallaby_actors::journal::JournalError;
-use wallaby_core::spec::SamplerKind;
+use wallaby_core::spec::{Budget, SamplerKind};
 use wallaby_core::study::{Phase, Study};
 
 pub(crate) enum Ensured {
@@ -72,15 +72,24 @@ impl Service {
     }
 
     fn proceed(&self, file: &StudyFile, name: StudyRef, study: &Study) -> Result<Ensured, Error> {
-        let runnable = match (larger_budget(file, study), &name) {
+        let larger = larger_budget(file, study);
+        let (now, wanted) = (study.creation.spec.budget, file.budget);
+        let (trials, epochs) = (now.trials.max(wanted.trials), now.epochs.max(wanted.epochs));
+        // `submit` takes no file with another budget than the study's.
+        let goes_on = match (&study.phase, &larger) {
+            (Phase::Ended(_), None) => false,
+            (Phase::Paused(_), None) => true,
+            _ => wanted == Budget { trials, epochs, ..now },
+        };
+        let runnable = match (larger, &name) {
             (Some(request), _) => self.extend(&name, &request)?.runnable,
             (None, StudyRef::Local(_)) => self.resume(&name)?.runnable,
-            // Submitting again restores lost data.
-            _ if matches!(study.phase, Phase::Paused(_)) && !file.data.is_absent() => {
-                return Ok(Ensured::Start(name));
-            }
             _ => None,
         };
+        // Submitting again restores lost data.
+        if matches!(name, StudyRef::Cluster(_)) && goes_on && !file.data.is_absent() {
+            return Ok(Ensured::Start(name));
+        }
         Ok(Ensured::Exists(name, runnable))
     }
 }

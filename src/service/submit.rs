@@ -17,6 +17,7 @@ use wallaby_actors::cluster::api_types::{NodeInfo, NodeState};
 use wallaby_core::record::Record;
 use wallaby_core::resources::{Capacity, Request};
 use wallaby_core::spec::PolicyKind;
+use wallaby_core::study::Study;
 use wallaby_data::Tell;
 use wallaby_programs::{NESTED, own_name};
 use wallaby_train::DeviceKind;
@@ -103,7 +104,7 @@ impl Service {
             search.adaptation = None;
         }
         if let Some(Record::StudyCreated(then)) = stored.first().map(|it| &it.record)
-            && !adopt(&mut prepared, &stored, None)
+            && !adopt(&mut prepared, &stored, Study::replay(&stored).ok().as_ref())
             && let Some(what) = shards::differences(&then.manifest, &prepared.creation.manifest)
         {
             return Err(Error::Unfit(format!(

@@ -78,6 +78,8 @@ pub struct ClusterNodeArgs {
     pub replace_after: Duration,
     /// How many nodes hold each partition.
     pub replicas: u32,
+    /// While it leads, it keeps a copy of every checkpoint that trials would continue from.
+    pub is_archive: bool,
     /// Units that run here at the same time.
     pub slots: u32,
     /// The class of its arithmetic.
@@ -375,6 +377,7 @@ fn keeper(
         mail: Arc::clone(&links.mail),
         numerics: args.numerics,
         replicas: args.replicas,
+        is_archive: args.is_archive,
         voters: args.voters,
         replace_after: args.replace_after,
         deaths: Mutex::new(deaths),

@@ -58,6 +58,8 @@ pub struct Coordinator {
     term: Term,
     numerics: Digest,
     replicas: u32,
+    /// The node that gets a copy of every checkpoint that closes an epoch.
+    archive: Option<NodeId>,
     /// When it began to lead.
     began: Moment,
     now: Moment,
@@ -107,6 +109,7 @@ impl Coordinator {
             term,
             numerics,
             replicas,
+            archive: None,
             began: now,
             now,
             studies: Studies::default(),

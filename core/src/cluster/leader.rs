@@ -69,6 +69,11 @@ impl Leader {
         leader
     }
 
+    /// See [`Coordinator::archive_on`].
+    pub fn archive_on(&mut self, node: NodeId) {
+        self.coordinator.archive_on(node);
+    }
+
     /// The next command, in order.
     pub fn poll(&mut self) -> Option<LeaderCommand> {
         self.commands.pop_front()

@@ -58,6 +58,11 @@ impl Engine {
         self.checkpoints.expected = Some(nodes);
     }
 
+    /// A checkpoint is safe only once this node has it.
+    pub(crate) fn archive_on(&mut self, node: NodeId) {
+        self.checkpoints.archive = Some(node);
+    }
+
     /// Sets the bounds for what follows.
     pub fn set_bounds(&mut self, bounds: Bounds) {
         self.bounds = bounds;

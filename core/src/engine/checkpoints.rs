@@ -23,6 +23,8 @@ pub(super) struct Checkpoints {
     told_best: Option<Digest>,
     /// How many nodes there should be, if that is known.
     pub(super) expected: Option<usize>,
+    /// The node that outlasts all others, if there is one.
+    pub(super) archive: Option<NodeId>,
 }
 
 impl Checkpoints {
@@ -35,6 +37,7 @@ impl Checkpoints {
             changed: BTreeSet::new(),
             told_best: None,
             expected: None,
+            archive: None,
         }
     }
 
@@ -102,9 +105,12 @@ impl Checkpoints {
     fn let_go(&mut self, study: &Study, trial: TrialId, view: &View) -> Vec<Digest> {
         // On how many nodes a checkpoint is safe.
         let safe = view.len().max(self.expected.unwrap_or(1)).clamp(1, 2);
-        let copies = &self.copies;
+        let (copies, archive) = (&self.copies, self.archive);
         let is_safe = |checkpoint: &Checkpoint| {
-            copies.get(&checkpoint.state).map_or(0, BTreeSet::len) >= safe
+            copies.get(&checkpoint.state).is_some_and(|nodes| match archive {
+                Some(archive) => nodes.contains(&archive),
+                None => nodes.len() >= safe,
+            })
         };
         self.retention.update(study, trial, is_safe)
     }

@@ -95,7 +95,10 @@ impl Given {
 fn node(key: &str, origin: Origin, text: &str) -> Node {
     let part = |text: &str| Node { origin, content: Content::Text(text.trim().to_owned()) };
     let content = match (key, text.trim().parse()) {
-        ("replicas" | "slots" | "user" | "voters", Ok(number)) => Content::Int(number),
+        ("archive", _) if matches!(text.trim(), "true" | "false") => {
+            Content::Bool(text.trim() == "true")
+        }
+        ("cpus" | "replicas" | "slots" | "user" | "voters", Ok(number)) => Content::Int(number),
         ("data_roots" | "env" | "seeds" | "voters", _) => {
             Content::List(text.split(',').map(part).collect())
         }

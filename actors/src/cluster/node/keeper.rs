@@ -52,6 +52,7 @@ pub(in crate::cluster) struct Keeper {
     pub(in crate::cluster) mail: Arc<dyn Mail>,
     pub(in crate::cluster) numerics: Digest,
     pub(in crate::cluster) replicas: u32,
+    pub(in crate::cluster) is_archive: bool,
     /// How many nodes are to vote in a cluster that this node founds.
     pub(in crate::cluster) voters: u32,
     /// A voter that has been gone for so long is replaced.
@@ -145,6 +146,7 @@ impl Keeper {
                 name: keeper.folder.me().name,
                 numerics: keeper.numerics,
                 replicas: keeper.replicas,
+                is_archive: keeper.is_archive,
                 journal,
                 history,
                 mail: Arc::clone(&keeper.mail),

@@ -221,6 +221,11 @@ impl Copies {
 }
 
 impl Coordinator {
+    /// From now on, trials can continue from this node's copies alone. Call it before nodes report.
+    pub fn archive_on(&mut self, node: NodeId) {
+        self.archive = Some(node);
+    }
+
     /// Orders the copies that should be made.
     pub(super) fn make_copies(&mut self) {
         let review = self.copies.begins_review(self.now);
@@ -253,8 +258,10 @@ impl Coordinator {
             let away = |home: &NodeId| self.hosts.get(*home).is_some_and(|it| !it.holds(&state));
             let hop = home.filter(away).map(|home| (home, Purpose::Hop));
             let spare = || self.spare_for(&state, study).map(|node| (node, Purpose::Safety));
-            let safety = || if only_hops { None } else { spare() };
-            if let Some((node, purpose)) = hop.or_else(safety) {
+            let archive = self.archive.filter(|node| durable && away(node));
+            let safety = || if only_hops || archive.is_some() { None } else { spare() };
+            let archived = archive.map(|node| (node, Purpose::Safety));
+            for (node, purpose) in hop.or_else(safety).into_iter().chain(archived) {
                 self.copies.want(Wanted { node, blob: state, durable, purpose, study });
             }
         }

@@ -8,6 +8,7 @@ use crate::cluster::members::MemberOrder;
 use crate::cluster::record::StudyId;
 use crate::engine::Event;
 use crate::ids::{Digest, Moment, NodeId, Stamp};
+use crate::membership::Offer;
 
 impl Coordinator {
     pub(super) fn node_reported(&mut self, report: Report) {
@@ -181,8 +182,17 @@ impl Coordinator {
         };
         let (draining, suspected) = (host.draining, host.suspected);
         let class = host.numerics;
-        if let Some(event) = study.joined(node, host) {
-            self.studies.engine_mut(id).into_iter().for_each(|it| it.set_class(node, class));
+        let is_archive = self.archive == Some(node);
+        // Its copies count whatever its numerics class is.
+        let offer = Offer { slots: 0, partitions: Default::default(), validation: false };
+        let of_archive = is_archive.then_some(Event::NodeJoined { node, boot: host.boot, offer });
+        if let Some(event) = study.joined(node, host).or(of_archive) {
+            if let Some(engine) = self.studies.engine_mut(id) {
+                engine.set_class(node, class);
+                if is_archive {
+                    engine.archive_on(node);
+                }
+            }
             self.tell(id, event);
             if suspected {
                 self.tell(id, Event::NodeSuspected(node));
