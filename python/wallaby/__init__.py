@@ -4,6 +4,9 @@
 uses `report`, `folder`, `context` and `TorchModel`.
 """
 
+import importlib
+from typing import Any
+
 from .dynamic import TrialPruned
 from .loop import Loop, Trial
 from .models import Rows, TorchModel
@@ -28,5 +31,13 @@ __all__ = [
     "report",
     "run",
 ]
+
+
+def __getattr__(name: str) -> Any:
+    """`wallaby.ray` and `wallaby.spark` are imported on first use."""
+    if name in ("ray", "spark"):
+        return importlib.import_module(f"{__name__}.{name}")
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
 
 announce_if_importer_reports()

@@ -1,5 +1,6 @@
 """Starts studies from a script or notebook, and returns their results as tables and models."""
 
+import contextlib
 import csv
 import hashlib
 import importlib
@@ -11,7 +12,7 @@ import pathlib
 import re
 import sys
 import tempfile
-from typing import Any, Callable, Optional, Union
+from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
 from . import dynamic, source
 from .identity import Walk, identity
@@ -19,6 +20,9 @@ from .models import Rows, TorchModel
 from .partitions import Table
 from .process import StudyFailed, can_copy, follow, output_of
 from .progress import Progress
+
+if TYPE_CHECKING:
+    from .launch import Cluster
 
 Space = dict[str, Any]
 Model = Union[Callable, str, list[str]]
@@ -55,7 +59,7 @@ def run(
     name: Optional[str] = None,
     settings: Optional[dict[str, Any]] = None,
     folder: Union[str, os.PathLike] = "runs",
-    cluster: Optional[str] = None,
+    cluster: "Union[str, Cluster, None]" = None,
     resources: Optional[dict[str, Any]] = None,
 ) -> "Study":
     """Runs a hyperparameter search to its end and returns the study.
@@ -67,7 +71,8 @@ def run(
         model: A function of the configuration that returns the objective, a class such as a `TorchModel`, a shell
             command with `{name}` placeholders, or one or more built-in families, such as "trees" or "auto".
             Without `space`, a function of a `trial` as written for Optuna.
-        data: A path, URL, DataFrame or pair of arrays `(x, y)`. Functions and commands load their own data.
+        data: A path, URL, DataFrame or pair of arrays `(x, y)`; on a Ray or Spark cluster, also a Dataset or a
+            Spark DataFrame. Functions and commands load their own data.
         target: The name or index of the column to predict; for a class, also a list of them.
         space: For each hyperparameter a list of choices, a fixed value, or a range such as
             `dict(low=1e-4, high=1e-1, scale="log")`. Dicts of these may be nested.
@@ -84,7 +89,8 @@ def run(
         name: The prefix of the run's name. Default: derived from `model` or `data`.
         settings: Any other study-file keys, such as `{"data.partitions": 4}`.
         folder: The parent directory of run folders.
-        cluster: The folder or configuration file of a cluster to run on.
+        cluster: The folder or configuration file of a cluster to run on, or a `wallaby.ray.cluster` or
+            `wallaby.spark.cluster`. The latter two leave a run folder.
         resources: What each trial reserves, such as `{"gpus": 0.5, "cpus": 2, "memory": "8GB"}`.
 
     Raises:
@@ -92,7 +98,7 @@ def run(
     """
     keys = {
         "objective.metric": metric,
-        "objective.direction": direction,
+        "objective.direction": _direction(direction),
         "budget.trials": trials,
         "budget.epochs": epochs,
         "search.sampler": sampler,
@@ -104,7 +110,11 @@ def run(
     keys.update(settings or {})
     if space is None and "search.space" not in keys and _takes_trial(model, keys["objective.metric"]):
         keys["search.space"] = "dynamic"
-    plan = Plan(name or _usual_name(model, data), space or {}, keys, _is_code(model))
+    name, launched = name or _usual_name(model, data), None
+    if not isinstance(cluster, (str, os.PathLike, type(None))):
+        launched, cluster = cluster, str(cluster.path)
+        data = launched.stage(data, keys, as_shards=isinstance(model, type) and target is None)
+    plan = Plan(name, space or {}, keys, _is_code(model))
     plan.set_model(model, is_sent=cluster is not None)
     plan.set_data(data, target)
     study, arguments = plan.prepare(pathlib.Path(folder), cluster)
@@ -117,14 +127,17 @@ def run(
         study.path = pathlib.Path(progress.name)
 
     try:
-        if cluster:
-            printed: list[str] = []
-            follow([*arguments, "--json"], printed.append, progress.warn)
-            progress.name = json.loads("".join(printed))["study"]
-            study.path, arguments = pathlib.Path(progress.name), ["watch", progress.name, "--cluster", cluster]
-        follow([*arguments, "--json"], take, progress.warn, plan.copied)
+        with launched.training(arguments) if launched else contextlib.nullcontext():
+            if cluster:
+                printed: list[str] = []
+                follow([*arguments, "--json"], printed.append, progress.warn)
+                progress.name = json.loads("".join(printed))["study"]
+                study.path, arguments = pathlib.Path(progress.name), ["watch", progress.name, "--cluster", cluster]
+            with launched.fetching(study, folder) if launched else contextlib.nullcontext():
+                follow([*arguments, "--json"], take, progress.warn, plan.copied)
     except KeyboardInterrupt:
-        progress.end(f"paused; repeat the call to resume, or see results with wallaby.Study({str(study.path)!r})")
+        results = "" if launched else f", or see results with wallaby.Study({str(study.path)!r})"
+        progress.end(f"paused; repeat the call to resume{results}")
         raise
     except StudyFailed as error:
         progress.end()
@@ -132,6 +145,13 @@ def run(
         raise
     progress.end()
     return study
+
+
+def _direction(direction: Any) -> Any:
+    """Also takes Optuna's enum."""
+    if isinstance(direction, (list, tuple)):
+        return [_direction(each) for each in direction]
+    return direction.name.lower() if hasattr(direction, "name") else direction
 
 
 def _is_code(model: Model) -> bool:
@@ -381,7 +401,9 @@ def _file_of(data):
         data.write_parquet(file)
         return "data.parquet", file.getvalue()
     if not hasattr(data, "to_parquet"):
-        raise TypeError(f"data is a {type(data).__name__}, expected a path, a DataFrame or arrays")
+        kind = type(data).__module__.partition(".")[0].removeprefix("py")
+        hint = f"; it needs cluster=wallaby.{kind}.cluster(…)" if kind in ("ray", "spark") else ""
+        raise TypeError(f"data is a {type(data).__name__}, expected a path, a DataFrame or arrays{hint}")
     data = data.rename(columns=str)
     try:
         importlib.import_module("pyarrow")
@@ -543,8 +565,11 @@ class Best:
         """Predictions for a file, or for a DataFrame or array with the training columns.
 
         `options` describe a file, as the flags of `wallaby predict` do: `decimal=","`, `dates`,
-        `encoding`, `sheet`, `delimiter`, `header`, `quoting`.
+        `encoding`, `sheet`, `delimiter`, `header`, `quoting`. A Spark DataFrame is scored by the executors, and
+        comes back with the columns `prediction` and `probability_LABEL`.
         """
+        if hasattr(data, "mapInArrow"):
+            return importlib.import_module("wallaby.spark").transform(self, data)
         flags = [
             f"--{name}={str(value).lower() if isinstance(value, bool) else value}"
             for name, values in options.items()

@@ -125,7 +125,10 @@ impl Submission {
             match client.create(&self.name, self.priority, &self.prepared.creation).await {
                 // A node that had some of the data may have gone since; of a name that is taken
                 // the plan will tell.
-                Err(ClusterError::Refused { status: CONFLICT, .. }) if round < ROUNDS_MAX => {}
+                Err(ClusterError::Refused { status: CONFLICT, .. }) if round < ROUNDS_MAX => {
+                    // Or it has just joined, and the leader has not heard from it yet.
+                    tokio::time::sleep(std::time::Duration::from_secs(round as u64)).await;
+                }
                 created => return Ok((created?, upload)),
             }
             round += 1;

@@ -1,0 +1,6 @@
+apiVersion: v2
+name: wallaby
+description: A Wallaby cluster for fault-tolerant hyperparameter optimisation
+type: application
+version: 0.1.0
+kubeVersion: ">=1.25.0-0"

@@ -1,0 +1,51 @@
+# Built by docker/build, and pushed to your registry.
+image: wallaby:latest
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Pods without GPUs.
+nodes: 3
+resources:
+  requests: { cpu: "2", memory: 4Gi }
+  limits: { cpu: "2", memory: 4Gi }
+nodeSelector: {}
+tolerations: []
+
+# Pods with GPUs, in a StatefulSet of their own.
+gpu:
+  nodes: 0
+  image: wallaby:cuda
+  device: cuda
+  resources:
+    requests: { cpu: "4", memory: 16Gi }
+    limits: { memory: 16Gi, nvidia.com/gpu: 1 }
+  nodeSelector: {}
+  tolerations:
+    - { key: nvidia.com/gpu, operator: Exists, effect: NoSchedule }
+
+# The nodes that replicate the journal, and the copies of each partition.
+voters: 3
+replicas: 2
+
+# An interpreter in the image, such as /usr/bin/python3, allows user code. The nodes then run as root,
+# so that each submitter's code can run under an account of its own.
+python: ""
+
+# More flags of `wallaby node`, and more variables.
+extraArgs: []
+env: []
+
+# Each pod's volume.
+storage:
+  size: 20Gi
+  className: ""
+
+# A Secret of yours with the key `cluster_secret`. Default: the chart generates one and keeps it.
+existingSecret: ""
+
+dashboard:
+  enabled: true
+  type: ClusterIP
+
+# A node hands over for up to 8 s, and user code gets budget.grace_period, by default 10 s.
+terminationGracePeriodSeconds: 30

@@ -1,0 +1,44 @@
+"""`wallaby.ray` on a real Ray with a head and three workers on this host."""
+
+import os
+import signal
+import subprocess
+import sys
+
+from engines import Engine
+from launched import Launched
+
+
+class Ray(Launched, Engine):
+    engine, python = "ray", sys.executable
+    prelude = "import ray\nimport wallaby\n"
+    cluster = "wallaby.ray.cluster(nodes=3)"
+    too_large = "wallaby.ray.cluster(nodes=2, cpus=3, timeout=3)"
+    bare = 'wallaby.ray.cluster(nodes=1, runtime_env={"env_vars": {"PYTHONPATH": "hidden"}})'
+    table = 'ray.data.read_csv("table.csv").repartition(5)'
+    other_work = "assert ray.get(ray.remote(lambda: 1).remote())"
+    checks = "\nassert study.best.value > 0.95 and study.cluster is None\n"
+
+    def setUp(self):
+        super().setUp()
+        self.write("hidden/wallaby.py", "raise ImportError('no such package')\n")
+        self.environment.update(RAY_ADDRESS="10.211.0.1:6379", RAY_TMPDIR=str(self.root), PAUSE="0.7", RAY_AUTH_MODE="disabled")
+        start = [sys.executable, "-m", "ray.scripts.scripts", "start", "--block", "--node-ip-address=10.211.0.1"]
+        start += ["--object-store-memory=100000000", "--disable-usage-stats"]
+        self.start(*start, "--head", "--num-cpus=0", "--include-dashboard=false", name="head")
+        self.wait_for(lambda: "Ray runtime started" in self.log("head"))
+        self.workers = []
+        for at, cpus in enumerate((1, 1, 2)):
+            ports = [f"--min-worker-port={11000 + 100 * at}", f"--max-worker-port={11099 + 100 * at}"]
+            self.workers.append(self.start(*start, "--address=10.211.0.1:6379", f"--num-cpus={cpus}", *ports, name=f"worker{at}"))
+            self.wait_for(lambda at=at: "Ray runtime started" in self.log(f"worker{at}"))
+
+    def kill_a_worker(self):
+        """A Ray node with one CPU, with all that runs on it."""
+        table = subprocess.check_output(["ps", "-eo", "pid=,ppid="], text=True)
+        pairs, doomed = [tuple(map(int, line.split())) for line in table.splitlines()], [self.workers[0].pid]
+        for parent in doomed:
+            doomed += [pid for pid, above in pairs if above == parent]
+        self.assertTrue({pid for pid, _ in self.of_wallaby()} & set(doomed))
+        for pid in doomed:
+            os.kill(pid, signal.SIGKILL)

@@ -1,0 +1,48 @@
+"""`wallaby.spark` on PySpark's `local-cluster` mode, with three executors."""
+
+import os
+import signal
+import sys
+
+import pyspark
+from engines import Engine, processes
+from launched import Launched
+
+
+class Spark(Launched, Engine):
+    engine, python = "spark", sys.executable
+    prelude = """
+        import wallaby
+        from pyspark.sql import SparkSession
+
+        builder = SparkSession.builder
+    """
+    cluster = "wallaby.spark.cluster(builder.getOrCreate(), nodes=3)"
+    too_large = "wallaby.spark.cluster(builder.getOrCreate(), nodes=4, timeout=25)"
+    bare = 'wallaby.spark.cluster(builder.config("spark.executorEnv.PYTHONPATH", "HIDDEN").getOrCreate())'
+    table = 'builder.getOrCreate().read.csv("table.csv", header=True).repartition(5, "a")'
+    # It would wait forever for a slot if the nodes kept theirs.
+    other_work = "assert builder.getOrCreate().sparkContext.range(9, numSlices=9).count() == 9"
+    checks = """
+scored = study.best.predict(table).toPandas()
+alone = study.best.predict(scored[["a", "b"]])
+assert len(scored) == 3000 and (scored["prediction"] == scored["label"]).mean() > 0.95
+assert (scored["prediction"] == alone["class"]).all()
+assert (scored["probability_up"] - alone["probability_up"]).abs().max() < 1e-6
+"""
+
+    def setUp(self):
+        super().setUp()
+        self.bare = self.bare.replace("HIDDEN", str(self.write("hidden/wallaby.py", "raise ImportError('none')\n").parent))
+        arguments = "--master local-cluster[3,1,1024] --conf spark.ui.enabled=false --conf spark.default.parallelism=3"
+        # The workers keep their logs in Spark's home.
+        home = self.root / "spark"
+        home.mkdir()
+        for name in ("bin", "jars", "python"):
+            (home / name).symlink_to(os.path.join(pyspark.__path__[0], name))
+        self.environment.update(PYSPARK_SUBMIT_ARGS=f"{arguments} pyspark-shell", PYSPARK_PYTHON=sys.executable, PAUSE="0.7")
+        self.environment.update(SPARK_HOME=str(home), SPARK_LOCAL_DIRS=f"{self.root}/tmp")
+
+    def kill_a_worker(self):
+        own = (it for it in processes() if f"MARK={self.root}\0" in it[2])
+        os.kill(next(pid for pid, words, _ in own if any("CoarseGrainedExecutorBackend" in it for it in words)), signal.SIGKILL)

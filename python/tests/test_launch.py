@@ -1,0 +1,98 @@
+"""The bootstrap of Slurm, Ray and Spark, with local processes as the engine. engines/ has the real ones."""
+
+import contextlib
+import io
+import os
+import threading
+import unittest
+import unittest.mock
+
+import wallaby
+from projects import Project
+from wallaby import keeper
+from wallaby.launch import Cluster
+
+MODEL = """
+import pathlib
+
+
+class Length:
+    def build(self, config, data):
+        self.seen = 0
+
+    def train(self, rows):
+        self.seen += sum(len(pathlib.Path(path).read_text()) for path in rows.paths)
+
+    def validate(self, rows):
+        return {"loss": self.seen}
+
+    def save(self, path):
+        pathlib.Path(path).write_text(str(self.seen))
+
+    def load(self, path):
+        self.seen = int(pathlib.Path(path).read_text())
+"""
+
+
+class Local(Cluster):
+    engine = "local"
+
+    def __init__(self, folder, nodes):
+        super().__init__(folder / "cluster", "127.0.0.1", nodes, 120)
+        self.keepers, self._store = {}, folder / "store"
+
+    def _serve(self, index, settings):
+        self.keepers[index] = keeper.start(keeper.command(), {**settings, "cpus": 1})
+        return keeper.wait(self.keepers[index])
+
+    def _cancel(self):
+        for process in list(self.keepers.values()):
+            process.terminate()
+
+    def _shortage(self):
+        return ""
+
+    def _write(self, data, folder):
+        if not isinstance(data, list):
+            return None
+        self._release()
+        for text in data:
+            (folder / text).write_text(text)
+        return [(text, text) for text in data]
+
+
+class Launch(Project):
+    def setUp(self):
+        super().setUp()
+        self.enterContext(contextlib.chdir(self.project))
+        self.enterContext(contextlib.redirect_stderr(io.StringIO()))
+
+    def test_shards_of_the_workers_are_used_in_place_also_after_a_larger_cluster(self):
+        with Local(self.root, 3):
+            pass
+        self.write("model.py", MODEL)
+        with Local(self.root, 2) as cluster:
+            study = wallaby.run(wallaby.source.load("model.py:Length"), data=list("abcde"), trials=1, epochs=2, cluster=cluster)
+        self.assertEqual((study.best.value, len(study.epochs)), (4, 2))
+
+    def test_a_study_outlives_all_its_nodes_and_keeps_its_finished_epochs(self):
+        self.write("table.csv", "x,y\n" + "".join(f"{row},{row * 2.5}\n" for row in range(200)))
+        call = {"data": "table.csv", "target": "y", "trials": 2, "epochs": 8, "settings": {"data.partitions": 2}}
+        expected = self.wallaby("hashes", wallaby.run("linear", **call).path)
+        self.enterContext(unittest.mock.patch.dict(os.environ, WALLABY_FAULTS="delay:200"))
+        with Local(self.root, 2) as cluster:
+
+            def lose_all_nodes():
+                self.wait_for(lambda: any(it["done"] > 0.4 for it in cluster._ask("status")))
+                cluster._cancel()
+
+            thread = threading.Thread(target=lose_all_nodes)
+            thread.start()
+            study = wallaby.run("linear", cluster=cluster, **call)
+            thread.join()
+        self.assertEqual(self.wallaby("hashes", study.path), expected)
+        self.assertLessEqual(self.json("show", study.path)["repeated_epochs"], 2)
+
+
+if __name__ == "__main__":
+    unittest.main()

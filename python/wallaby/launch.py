@@ -1,0 +1,233 @@
+"""The bootstrap that Slurm, Ray and Spark share.
+
+The driver runs a coordinator: the only voter, which trains nothing, and keeps the journal and each trial's last
+epoch in a lasting folder. The engine's workers run nodes with scratch folders, which may all be lost.
+"""
+
+import abc
+import contextlib
+import fcntl
+import json
+import os
+import pathlib
+import secrets
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from typing import Any, Optional, TypeVar, Union
+
+from . import frames, keeper
+from .keeper import Settings
+from .process import StudyFailed, output_of
+from .study import Study
+
+_Self = TypeVar("_Self", bound="Cluster")
+
+# A node that ends so often before the cluster is ready will not start.
+_STARTS_MAX = 3
+
+_RESTART_SECONDS = 1
+_STOP_SECONDS = 20
+
+
+class Cluster(abc.ABC):
+    """Wallaby nodes on another engine's workers, as a context manager. Pass it to `wallaby.run` as `cluster`.
+
+    Attributes:
+        path: The cluster's folder, which `wallaby status --cluster` takes. A later cluster in the same folder
+            resumes its studies.
+        nodes: The number of nodes that train.
+    """
+
+    #: The engine's name, in messages and the names of run folders.
+    engine = ""
+
+    def __init__(self, path: Union[str, os.PathLike[str]], host: str, nodes: int, timeout: float):
+        if nodes < 1:
+            raise ValueError(f"nodes is {nodes}, expected at least 1")
+        self.path, self.nodes = pathlib.Path(path).absolute(), nodes
+        self._host, self._timeout = host, timeout
+        self._store: Optional[pathlib.Path] = None
+        self._settings: Settings = {}
+        self._exits = contextlib.ExitStack()
+        self._workers: list[threading.Thread] = []
+        self._errors: dict[int, list[str]] = {}
+        self._released = threading.Event()
+        # Held while nodes start or stop, and while a study trains.
+        self._busy = threading.RLock()
+
+    @abc.abstractmethod
+    def _serve(self, index: int, settings: Settings) -> str:
+        """Has the engine run `keeper.serve` on a worker; returns why it has ended."""
+
+    @abc.abstractmethod
+    def _cancel(self) -> None:
+        """Makes all calls of `_serve` return."""
+
+    @abc.abstractmethod
+    def _shortage(self) -> str:
+        """What was asked of the engine, and what it has."""
+
+    def _write(self, data: Any, folder: pathlib.Path) -> Optional[list[frames.Shard]]:
+        """Has the workers write the engine's own kind of data; None for any other."""
+        return None
+
+    def __enter__(self: _Self) -> _Self:
+        with contextlib.ExitStack() as exits:
+            self._start_coordinator(exits)
+            exits.callback(self._release)
+            self._acquire()
+            self._exits = exits.pop_all()
+        return self
+
+    def __exit__(self, *_: Any) -> None:
+        self._exits.close()
+
+    def _start_coordinator(self, exits: contextlib.ExitStack) -> None:
+        self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        lock = exits.enter_context(open(self.path / "lock", "w"))
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise StudyFailed(f"{self.path} is in use by another cluster; give this one another folder") from None
+        secret = self.path / "cluster.secret"
+        if not secret.exists() or not secret.stat().st_size:
+            secret.touch(0o600)
+            secret.write_text(secrets.token_hex(32))
+        port = keeper.free_port()
+        seeds = [f"{self._host}:{port}"]
+        (self.path / "cluster.toml").write_text(f'[cluster]\nsecret_file = "{secret.name}"\nseeds = {json.dumps(seeds)}\n')
+        self._settings = {"secret": secret.read_text(), "seeds": seeds, "voters": 1, "replicas": min(2, self.nodes)}
+        own = {"name": "coordinator", "host": self._host, "port": port, "slots": 0, "archive": True}
+        log = self.path / "coordinator.log"
+        log.write_text("")
+        process = keeper.start(keeper.command(), {**self._settings, **own, "data": str(self.path / "node"), "log": str(log)})
+        self._coordinator = process
+        exits.callback(self._stop_coordinator)
+        exits.callback(self._settings.clear)
+        # It must be alone when it bootstraps, or another node could get the vote.
+        deadline = time.monotonic() + self._timeout
+        while "takes part" not in log.read_text(errors="replace"):
+            if process.poll() is not None or time.monotonic() > deadline:
+                raise StudyFailed(f"the coordinator did not start: {self._stop_coordinator()}")
+            time.sleep(0.02)
+
+    def _stop_coordinator(self) -> str:
+        assert self._coordinator.stderr
+        self._coordinator.terminate()
+        return "" if self._coordinator.stderr.closed else keeper.wait(self._coordinator)
+
+    def _ask(self, *arguments: str) -> Any:
+        return json.loads(output_of([*arguments, "--cluster", str(self.path), "--json"]))
+
+    def _alive(self) -> int:
+        return sum(node["state"] == "alive" and node["slots"] > 0 for node in self._ask("nodes"))
+
+    def _work(self, index: int, released: threading.Event) -> None:
+        own: Settings = {"name": f"{self.engine}-{index}"}
+        own.update({"data_roots": [str(self._store)]} if self._store else {})
+        while not released.is_set():
+            try:
+                why = self._serve(index, {**self._settings, **own})
+            except Exception as error:
+                why = str(error)
+            self._errors.setdefault(index, []).append(why.replace(self._settings.get("secret", "\0"), "…"))
+            released.wait(_RESTART_SECONDS)
+
+    def _acquire(self) -> None:
+        """Starts the nodes unless they run, and waits until all have joined."""
+        if not self._settings:
+            raise StudyFailed("the cluster is not running: use it inside its `with` block")
+        if self._workers:
+            return
+        self._released, self._errors = threading.Event(), {}
+        for index in range(self.nodes):
+            self._workers.append(threading.Thread(target=self._work, args=(index, self._released), daemon=True))
+            self._workers[-1].start()
+        deadline = time.monotonic() + self._timeout
+        while (alive := self._alive()) < self.nodes:
+            for errors in list(self._errors.values()):
+                if len(errors) >= _STARTS_MAX:
+                    raise StudyFailed(f"a node did not start: {errors[-1]}")
+            if time.monotonic() > deadline:
+                last = "".join(f"; the last error was: {it[-1]}" for it in list(self._errors.values())[:1])
+                raise StudyFailed(
+                    f"{alive} of {self.nodes} nodes have joined within the timeout of {self._timeout:g} s: "
+                    f"{self._shortage()}, and nodes must reach {self._settings['seeds'][0]} by TCP and UDP{last}"
+                )
+            time.sleep(0.1)
+
+    def _release(self) -> None:
+        """Stops the nodes, and gives their resources back."""
+        with self._busy:
+            self._released.set()
+            workers, self._workers = self._workers, []
+            deadline = time.monotonic() + _STOP_SECONDS
+            # A node may have been about to start.
+            while any(worker.is_alive() for worker in workers) and time.monotonic() < deadline:
+                with contextlib.suppress(Exception):
+                    self._cancel()
+                time.sleep(0.1)
+            with contextlib.suppress(StudyFailed):
+                while workers and self._coordinator.poll() is None and self._alive() and time.monotonic() < deadline:
+                    time.sleep(0.1)
+
+    def stage(self, data: Any, keys: dict[str, Any], as_shards: bool) -> Any:
+        """The `data` of a study: for the engine's own kind, the Parquet files that its workers have written."""
+        folder = frames.stage(self._store, lambda folder: self._write(data, folder)) if self._store else None
+        if folder is None:
+            return data
+        if as_shards and not keys.get("data.raw"):
+            keys.setdefault("data.format", "files")
+            # With every name spelled out, no shard can be missing unnoticed.
+            return f"{folder}/part-{{000000..{len(os.listdir(folder)) - 1:06}}}.parquet"
+        return str(folder)
+
+    @contextlib.contextmanager
+    def training(self, submit: list[str]) -> Iterator[None]:
+        """Keeps the nodes up, and repeats the command `submit` whenever all copies of some data are lost."""
+        done = threading.Event()
+
+        def restore() -> None:
+            while not done.wait(2):
+                if self._coordinator.poll() is not None:
+                    return
+                try:
+                    name = submit[submit.index("--name") + 1]
+                    studies = (it for it in self._ask("status") if it["name"].startswith(name))
+                    if any(cause["cause"] == "data_lost" for it in studies for cause in it["causes"]) and self._alive():
+                        output_of([*submit, "--json"])
+                except StudyFailed as error:
+                    print(f"the study's data cannot be restored yet: {error}", file=sys.stderr)
+
+        with self._busy:
+            self._acquire()
+            thread = threading.Thread(target=restore, daemon=True)
+            thread.start()
+            try:
+                yield
+            finally:
+                done.set()
+                thread.join(_STOP_SECONDS)
+
+    def fetch(self, name: str, run: pathlib.Path) -> None:
+        """Writes a study's run folder."""
+        self._ask("fetch", name, str(run), "--no-data")
+
+    @contextlib.contextmanager
+    def fetching(self, study: Study, folder: Union[str, os.PathLike[str]]) -> Iterator[None]:
+        """Makes `study` a local run once it has ended, also without a result: its logs are needed then."""
+
+        def fetch() -> None:
+            run = pathlib.Path(folder, f"{study.path}-{self.engine}")
+            self.fetch(str(study.path), run)
+            study.path, study.cluster = run, None
+
+        try:
+            yield
+        except StudyFailed:
+            with contextlib.suppress(StudyFailed):
+                fetch()
+            raise
+        fetch()

@@ -1,0 +1,95 @@
+"""Runs Wallaby's nodes as Ray tasks."""
+
+import os
+import pathlib
+from typing import Any, Optional, Union
+
+import ray
+
+from . import frames
+from .keeper import Settings
+from .launch import Cluster
+
+
+def cluster(
+    nodes: int,
+    *,
+    cpus: int = 1,
+    gpus: int = 0,
+    memory: Optional[int] = None,
+    folder: Union[str, os.PathLike[str]] = "runs/ray-cluster",
+    store: Union[str, os.PathLike[str], None] = None,
+    timeout: float = 120,
+    **options: Any,
+) -> Cluster:
+    """A Wallaby cluster on Ray, for a `with` block. The driver must run on a host of the Ray cluster.
+
+    Args:
+        nodes: The number of nodes, which Ray spreads over its hosts.
+        cpus: CPUs per node. A node runs one trial per CPU, or per GPU if it has any.
+        gpus: Whole GPUs per node.
+        memory: Bytes per node.
+        folder: Where the driver keeps the journal and checkpoints.
+        store: Where the workers write a Dataset; all hosts must share it. Default: inside `folder`.
+        timeout: Seconds to wait for the resources.
+        options: Further options of the tasks, such as `resources` or `label_selector`.
+    """
+    if not ray.is_initialized():
+        ray.init()
+    if ray.util.client.ray.is_connected():
+        raise RuntimeError("nodes cannot reach a Ray Client; run this script on the cluster, with `ray job submit`")
+    if cpus < 1 or cpus % 1 or gpus % 1:
+        raise ValueError(f"cpus={cpus} and gpus={gpus}: expected whole numbers, and at least one CPU")
+    made = _Ray(folder, ray.util.get_node_ip_address(), nodes, timeout)
+    made.resources = {"cpus": int(cpus), "gpus": int(gpus), "memory": memory}
+    made.options = {"num_cpus": cpus, "num_gpus": gpus, "memory": memory, "scheduling_strategy": "SPREAD", **options}
+    made.tasks = {}
+    made._store = pathlib.Path(store or made.path / "data").absolute()
+    return made
+
+
+class _Ray(Cluster):
+    engine = "ray"
+    resources: Settings
+    options: dict[str, Any]
+    tasks: dict[int, Any]
+
+    def _serve(self, index: int, settings: Settings) -> str:
+        # Local, so that it is pickled by value and runs where the package is missing.
+        def wallaby_node(settings: dict[str, Any]) -> str:
+            import socket
+
+            import ray
+
+            try:
+                from wallaby.keeper import serve
+            except ImportError as error:
+                return f"{socket.gethostname()}: {error}; install wallaby-hpo on every Ray node"
+            return serve({**settings, "host": ray.util.get_node_ip_address()})
+
+        # Ray runs the task again if its host or its process is lost.
+        task = ray.remote(max_retries=-1, **self.options)(wallaby_node)
+        self.tasks[index] = task.remote({**settings, **self.resources})
+        return str(ray.get(self.tasks[index]))
+
+    def _cancel(self) -> None:
+        for task in list(self.tasks.values()):
+            ray.cancel(task, force=True)
+
+    def _shortage(self) -> str:
+        wanted = ", ".join(f"{name}={amount}" for name, amount in self.resources.items() if amount)
+        total = ray.cluster_resources()
+        return f"each needs {wanted}; Ray has {total.get('CPU', 0):g} CPUs and {total.get('GPU', 0):g} GPUs in all"
+
+    def _write(self, data: Any, folder: pathlib.Path) -> Optional[list[frames.Shard]]:
+        if not type(data).__module__.startswith("ray.data"):
+            return None
+
+        def write(table: Any) -> dict[str, list[str]]:
+            shards = frames.write([table], str(folder))
+            return {"name": [name for name, _ in shards], "digest": [digest for _, digest in shards]}
+
+        # The Dataset's own tasks may need the resources that the nodes hold.
+        self._release()
+        rows = data.map_batches(write, batch_size=None, batch_format="pyarrow").take_all()
+        return [(row["name"], row["digest"]) for row in rows]

@@ -1,0 +1,95 @@
+"""Runs a study on the hosts of a Slurm allocation, and leaves a run folder. The same command in a later
+allocation continues it."""
+
+import argparse
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+from typing import Any, Optional
+
+from . import keeper
+from .keeper import Settings
+from .launch import Cluster
+from .process import StudyFailed, program
+
+
+def _scontrol(*arguments: str) -> str:
+    return subprocess.run(["scontrol", *arguments], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def _addresses(hosts: str) -> dict[str, str]:
+    """Slurm's own address for each host."""
+    lines = _scontrol("--oneliner", "show", "node", hosts)
+    return dict(re.findall(r"NodeName=(\S+).*? NodeAddr=(\S+)", lines))
+
+
+class _Slurm(Cluster):
+    engine = "slurm"
+
+    def __init__(self, folder: pathlib.Path, scratch: Optional[str], timeout: float):
+        self.hosts = list(_addresses(os.environ["SLURM_JOB_NODELIST"]).items())
+        self.scratch, self.steps = scratch, dict[int, "subprocess.Popen[str]"]()
+        # With salloc, this is the login host.
+        here = dict(self.hosts).get(os.environ.get("SLURMD_NODENAME", ""))
+        super().__init__(folder, here or keeper.address_towards(f"{self.hosts[0][1]}:1"), len(self.hosts), timeout)
+
+    def _serve(self, index: int, settings: Settings) -> str:
+        name, address = self.hosts[index]
+        step = ["srun", "--nodes=1", "--ntasks=1", f"--nodelist={name}", "--whole", "--overlap", "--export=ALL"]
+        step += ["--cpu-bind=none", "--mpi=none", "--job-name=wallaby"]
+        own = {"name": name, "host": address, "slurm": True, "scratch": self.scratch}
+        self.steps[index] = keeper.start([*step, *keeper.command()], {**settings, **own})
+        return f"{name}: {keeper.wait(self.steps[index])}"
+
+    def _cancel(self) -> None:
+        for step in list(self.steps.values()):
+            if step.stdin:
+                step.stdin.close()
+
+    def _shortage(self) -> str:
+        return f"each needs a job step with {sys.executable}"
+
+
+def _interrupt(number: int, _: Any) -> None:
+    # Slurm signals every process of the job; the teardown must not be interrupted in turn.
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    raise SystemExit(128 + number)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m wallaby.slurm", description=__doc__)
+    parser.add_argument("study", help="the study file")
+    parser.add_argument("--run", type=pathlib.Path, required=True, help="the run folder, on a shared file system")
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="override a key of the file")
+    parser.add_argument("--scratch", help="node-local folder for data and checkpoints; default: $TMPDIR")
+    parser.add_argument("--timeout", type=float, default=120, help="seconds to wait for the nodes; default: 120")
+    given = parser.parse_args()
+    if "SLURM_JOB_NODELIST" not in os.environ:
+        parser.error("expected a Slurm allocation: run this in a batch script, or under salloc")
+    if int(os.environ.get("SLURM_STEP_NUM_TASKS", 1)) > 1:
+        parser.error("it starts its own job steps: run it once, without srun")
+    signal.signal(signal.SIGTERM, _interrupt)
+    run = given.run.absolute()
+    cluster = _Slurm(run.with_name(f"{run.name}.cluster"), given.scratch, given.timeout)
+    name, at = re.sub(r"[^A-Za-z0-9_-]+", "-", run.name)[:64], ["--cluster", str(cluster.path)]
+    submit = ["submit", given.study, "--name", name, *(f"--set={it}" for it in given.set), *at]
+    with cluster, cluster.training(submit):
+        print(f"{cluster.nodes} nodes are ready; `wallaby status {' '.join(at)}` shows the study", flush=True)
+        if code := subprocess.run([program(), *submit]).returncode:
+            return code
+        code = subprocess.run([program(), "watch", name, *at]).returncode
+        cluster.fetch(name, run)
+    print(f"results in {given.run}")
+    return code
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except StudyFailed as error:
+        sys.exit(f"wallaby: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
