@@ -5,8 +5,9 @@ import io
 import subprocess
 import unittest
 
-import wallaby
 from projects import Project
+
+import wallaby
 from wallaby.process import program
 
 SCRIPT = """
@@ -66,7 +67,11 @@ class Dynamic(InThisProcess):
         study = wallaby.run(objective, direction="maximize", trials=25)
         # Random search comes this close once in eight such studies.
         self.assertAlmostEqual(study.best.config["x"], 2, delta=0.05)
-        seen = {"number": study.best.trial, "x": study.best.config["x"], "is_abs": study.best.config["scale"] != [1, 2]}
+        seen = {
+            "number": study.best.trial,
+            "x": study.best.config["x"],
+            "is_abs": study.best.config["scale"] != [1, 2],
+        }
         self.assertEqual(study.best.attributes, {"seen": seen})
         for row in rows_of(study):
             self.assertEqual(row["value"], -((row["x"] - 2) ** 2))

@@ -7,8 +7,9 @@ import threading
 import unittest
 import unittest.mock
 
-import wallaby
 from projects import Project
+
+import wallaby
 from wallaby import keeper
 from wallaby.launch import Cluster
 
@@ -72,7 +73,9 @@ class Launch(Project):
             pass
         self.write("model.py", MODEL)
         with Local(self.root, 2) as cluster:
-            study = wallaby.run(wallaby.source.load("model.py:Length"), data=list("abcde"), trials=1, epochs=2, cluster=cluster)
+            study = wallaby.run(
+                wallaby.source.load("model.py:Length"), data=list("abcde"), trials=1, epochs=2, cluster=cluster
+            )
         self.assertEqual((study.best.value, len(study.epochs)), (4, 2))
 
     def test_a_study_outlives_all_its_nodes_and_keeps_its_finished_epochs(self):

@@ -93,7 +93,9 @@ class Trial:
         """Optuna's earlier spelling of `suggest_float(step=q)`."""
         return self.suggest_float(name, low, high, step=q)
 
-    def _suggest_number(self, name: str, kind: str, low: float, high: float, step: Optional[float], log: bool) -> Any:
+    def _suggest_number(
+        self, name: str, kind: str, low: float, high: float, step: Optional[float], log: bool
+    ) -> Any:
         if name in self._params:
             return self._params[name]
         if log and step is not None:
@@ -103,7 +105,9 @@ class Trial:
             self._params[name] = low
         else:
             bounds = {"low": low, "high": high, "step": step}
-            texts = {key: value if kind == "int" or value is None else repr(value) for key, value in bounds.items()}
+            texts = {
+                key: value if kind == "int" or value is None else repr(value) for key, value in bounds.items()
+            }
             self._params[name] = self._ask(name, **{kind: {**texts, "log": bool(log)}})["value"]
         return self._params[name]
 
@@ -174,7 +178,7 @@ def _label(choice: Any) -> Any:
         return [_label(item) for item in choice]
     if choice is None or isinstance(choice, (bool, str)):
         return choice
-    if isinstance(choice, numbers.Integral) and abs(choice) < 2**63:
+    if isinstance(choice, numbers.Integral) and abs(int(choice)) < 2**63:
         return int(choice)
     if isinstance(choice, float) and math.isfinite(choice):
         return choice

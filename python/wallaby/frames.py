@@ -34,7 +34,9 @@ def write(batches: Iterable[Any], folder: str) -> list[Shard]:
     return [(os.path.basename(path), digest.hexdigest())]
 
 
-def stage(store: pathlib.Path, write_all: Callable[[pathlib.Path], Optional[list[Shard]]]) -> Optional[pathlib.Path]:
+def stage(
+    store: pathlib.Path, write_all: Callable[[pathlib.Path], Optional[list[Shard]]]
+) -> Optional[pathlib.Path]:
     """The folder of the shards that `write_all` writes. Equal shards give the same folder, in whichever order."""
     staging = store / f".writing-{uuid.uuid4().hex}"
     staging.mkdir(parents=True)

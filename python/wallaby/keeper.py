@@ -49,7 +49,9 @@ def start(arguments: list[str], settings: Settings) -> "subprocess.Popen[str]":
     if not root.endswith("-packages"):
         environment["PYTHONPATH"] = os.pathsep.join(filter(None, [root, environment.get("PYTHONPATH")]))
     pipe = subprocess.PIPE
-    process = subprocess.Popen(arguments, stdin=pipe, stderr=pipe, text=True, env=environment, start_new_session=True)
+    process = subprocess.Popen(
+        arguments, stdin=pipe, stderr=pipe, text=True, env=environment, start_new_session=True
+    )
     assert process.stdin
     with contextlib.suppress(BrokenPipeError):
         process.stdin.write(json.dumps(settings) + "\n")

@@ -97,12 +97,21 @@ class Cluster(abc.ABC):
             secret.write_text(secrets.token_hex(32))
         port = keeper.free_port()
         seeds = [f"{self._host}:{port}"]
-        (self.path / "cluster.toml").write_text(f'[cluster]\nsecret_file = "{secret.name}"\nseeds = {json.dumps(seeds)}\n')
-        self._settings = {"secret": secret.read_text(), "seeds": seeds, "voters": 1, "replicas": min(2, self.nodes)}
+        (self.path / "cluster.toml").write_text(
+            f'[cluster]\nsecret_file = "{secret.name}"\nseeds = {json.dumps(seeds)}\n'
+        )
+        self._settings = {
+            "secret": secret.read_text(),
+            "seeds": seeds,
+            "voters": 1,
+            "replicas": min(2, self.nodes),
+        }
         own = {"name": "coordinator", "host": self._host, "port": port, "slots": 0, "archive": True}
         log = self.path / "coordinator.log"
         log.write_text("")
-        process = keeper.start(keeper.command(), {**self._settings, **own, "data": str(self.path / "node"), "log": str(log)})
+        process = keeper.start(
+            keeper.command(), {**self._settings, **own, "data": str(self.path / "node"), "log": str(log)}
+        )
         self._coordinator = process
         exits.callback(self._stop_coordinator)
         exits.callback(self._settings.clear)
@@ -170,7 +179,9 @@ class Cluster(abc.ABC):
                     self._cancel()
                 time.sleep(0.1)
             with contextlib.suppress(StudyFailed):
-                while workers and self._coordinator.poll() is None and self._alive() and time.monotonic() < deadline:
+                while (
+                    workers and self._coordinator.poll() is None and self._alive() and time.monotonic() < deadline
+                ):
                     time.sleep(0.1)
 
     def stage(self, data: Any, keys: dict[str, Any], as_shards: bool) -> Any:
@@ -196,7 +207,10 @@ class Cluster(abc.ABC):
                 try:
                     name = submit[submit.index("--name") + 1]
                     studies = (it for it in self._ask("status") if it["name"].startswith(name))
-                    if any(cause["cause"] == "data_lost" for it in studies for cause in it["causes"]) and self._alive():
+                    if (
+                        any(cause["cause"] == "data_lost" for it in studies for cause in it["causes"])
+                        and self._alive()
+                    ):
                         output_of([*submit, "--json"])
                 except StudyFailed as error:
                     print(f"the study's data cannot be restored yet: {error}", file=sys.stderr)

@@ -37,12 +37,20 @@ def cluster(
     if not ray.is_initialized():
         ray.init()
     if ray.util.client.ray.is_connected():
-        raise RuntimeError("nodes cannot reach a Ray Client; run this script on the cluster, with `ray job submit`")
+        raise RuntimeError(
+            "nodes cannot reach a Ray Client; run this script on the cluster, with `ray job submit`"
+        )
     if cpus < 1 or cpus % 1 or gpus % 1:
         raise ValueError(f"cpus={cpus} and gpus={gpus}: expected whole numbers, and at least one CPU")
     made = _Ray(folder, ray.util.get_node_ip_address(), nodes, timeout)
     made.resources = {"cpus": int(cpus), "gpus": int(gpus), "memory": memory}
-    made.options = {"num_cpus": cpus, "num_gpus": gpus, "memory": memory, "scheduling_strategy": "SPREAD", **options}
+    made.options = {
+        "num_cpus": cpus,
+        "num_gpus": gpus,
+        "memory": memory,
+        "scheduling_strategy": "SPREAD",
+        **options,
+    }
     made.tasks = {}
     made._store = pathlib.Path(store or made.path / "data").absolute()
     return made

@@ -63,7 +63,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m wallaby.slurm", description=__doc__)
     parser.add_argument("study", help="the study file")
     parser.add_argument("--run", type=pathlib.Path, required=True, help="the run folder, on a shared file system")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="override a key of the file")
+    parser.add_argument(
+        "--set", action="append", default=[], metavar="KEY=VALUE", help="override a key of the file"
+    )
     parser.add_argument("--scratch", help="node-local folder for data and checkpoints; default: $TMPDIR")
     parser.add_argument("--timeout", type=float, default=120, help="seconds to wait for the nodes; default: 120")
     given = parser.parse_args()

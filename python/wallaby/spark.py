@@ -96,7 +96,9 @@ class _Spark(Cluster):
         return str(self.context.range(1, numSlices=1).map(lambda _: wallaby_node(settings)).collect()[0])
 
     def _cancel(self) -> None:
-        self.context.cancelJobGroup(self.group)
+        tracker = self.context.statusTracker()
+        if set(tracker.getActiveJobsIds()) & set(tracker.getJobIdsForGroup(self.group)):
+            self.context.cancelJobGroup(self.group)
 
     def _shortage(self) -> str:
         return f"each needs a task slot; Spark's default parallelism is {self.context.defaultParallelism}"

@@ -591,7 +591,11 @@ class Best:
 
     def __repr__(self) -> str:
         error = (self.selection or {}).get("standard_error")
-        note = f" (selection score{'' if error is None else f', standard error {error:.2g}'})" if self.selection else ""
+        note = (
+            f" (selection score{'' if error is None else f', standard error {error:.2g}'})"
+            if self.selection
+            else ""
+        )
         return f"{self.metric} {self.value:.4g}{note} by trial {self.trial} with {self.config}"
 
 

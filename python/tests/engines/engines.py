@@ -53,7 +53,7 @@ class Engine(Project):
         (self.root / "tmp").mkdir()
         self.environment.update(TMPDIR=f"{self.root}/tmp", TRAINED=f"{self.root}/trained", MARK=str(self.root))
         noise = random.Random(0).random
-        rows = ((noise(), noise()) for _ in range(3000))
+        rows = ((noise(), noise()) for _ in range(10_000))
         self.write("table.csv", "a,b,label\n" + "".join(f"{a},{b},{'up' if a > b else 'down'}\n" for a, b in rows))
 
     def start(self, *command, name, **variables):
@@ -93,7 +93,9 @@ class Engine(Project):
 
     def assert_secret_is_hidden(self, cluster, *folders):
         secret = (cluster / "cluster.secret").read_text()
-        self.assertEqual([words for _, words, variables in processes() if secret in "".join(words) + variables], [])
+        self.assertEqual(
+            [words for _, words, variables in processes() if secret in "".join(words) + variables], []
+        )
         for path in (path for folder in (self.root, *folders) for path in folder.rglob("*")):
             with contextlib.suppress(FileNotFoundError):
                 if path.is_file() and secret.encode() in path.read_bytes():

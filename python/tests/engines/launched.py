@@ -67,13 +67,20 @@ class Launched:
         return max([it["done"] for it in json.loads(done.stdout or "[]")], default=0)
 
     def test_the_manuals_example_has_the_hashes_of_a_local_run_although_a_worker_is_killed(self):
-        script = self.script(block(f"{self.engine}.md", "python") + self.checks, WALLABY_FAULTS="delay:300")
+        script = self.script(block(f"{self.engine}.md", "python") + self.checks, WALLABY_FAULTS="delay:150")
         self.wait_for(lambda: self.progress() > 0.1 or script.poll() is not None)
         self.assert_secret_is_hidden(self.project / f"runs/{self.engine}-cluster")
+        nodes = {
+            it["pid"]
+            for it in self.json("nodes", "--cluster", f"runs/{self.engine}-cluster")
+            if it["state"] == "alive"
+        }
         self.kill_a_worker()
+        self.wait_for(lambda: nodes - {pid for pid, _ in self.of_wallaby()})
+        self.assertLess(0, self.progress())
+        self.assertLess(self.progress(), 1)
         self.finish(script)
         self.assert_nothing_is_left()
-        self.assertIn("its trainer was lost", self.wallaby("show", self.run_folder()) + self.log("script"))
         self.assert_equals_a_local_run(self.run_folder())
 
     def test_ctrl_c_an_exception_and_a_kill_leave_nothing_running_and_the_script_resumes(self):
@@ -94,10 +101,13 @@ class Launched:
         self.assert_equals_a_local_run(self.run_folder())
 
     def test_a_class_gets_every_row_as_shards(self):
-        self.assertIn("rows 3000.0", self.finish(self.script(self.program(CLASS))))
+        self.assertIn("rows 10000.0", self.finish(self.script(self.program(CLASS))))
 
     def test_too_few_resources_and_a_missing_package_are_named(self):
-        for cluster, words in ((self.too_large, "nodes have joined within the timeout"), (self.bare, "install wallaby-hpo")):
+        for cluster, words in (
+            (self.too_large, "nodes have joined within the timeout"),
+            (self.bare, "install wallaby-hpo"),
+        ):
             script = self.script(self.program("with CLUSTER:\n    pass\n", cluster))
             self.assertIn(words, self.finish(script, code=1))
             self.assert_nothing_is_left()

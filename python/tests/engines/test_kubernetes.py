@@ -9,6 +9,7 @@ import sys
 import uuid
 
 from engines import ROOT, Engine, block
+
 from wallaby.process import program
 
 KUBECONFIG = """
@@ -35,13 +36,30 @@ class Kubernetes(Engine):
         key, tokens = self.root / "accounts.key", self.write("tokens.csv", "test,test,test,system:masters\n")
         self.run_("openssl", "genrsa", "-out", key, 2048)
         self.start("etcd", "--data-dir", self.root / "etcd", "--unsafe-no-fsync", name="etcd")
-        flags = ["--etcd-servers=http://127.0.0.1:2379", f"--cert-dir={self.root}/certificates", f"--token-auth-file={tokens}"]
-        flags += [f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}", "--service-account-issuer=test"]
-        flags += ["--bind-address=127.0.0.1", "--advertise-address=10.211.0.1", "--service-cluster-ip-range=10.212.0.0/24"]
+        flags = [
+            "--etcd-servers=http://127.0.0.1:2379",
+            f"--cert-dir={self.root}/certificates",
+            f"--token-auth-file={tokens}",
+        ]
+        flags += [
+            f"--service-account-key-file={key}",
+            f"--service-account-signing-key-file={key}",
+            "--service-account-issuer=test",
+        ]
+        flags += [
+            "--bind-address=127.0.0.1",
+            "--advertise-address=10.211.0.1",
+            "--service-cluster-ip-range=10.212.0.0/24",
+        ]
         self.start("kube-apiserver", *flags, name="apiserver")
         self.wait_for(lambda: self.try_("kubectl", "get", "--raw=/readyz").returncode == 0)
         flags = [f"--kubeconfig={self.environment['KUBECONFIG']}", "--leader-elect=false", "--secure-port=0"]
-        self.start("kube-controller-manager", *flags, "--controllers=statefulset,serviceaccount,disruption", name="controllers")
+        self.start(
+            "kube-controller-manager",
+            *flags,
+            "--controllers=statefulset,serviceaccount,disruption",
+            name="controllers",
+        )
         self.run_("kubectl", "label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted")
         self.manual = [shlex.split(line) for line in block("kubernetes.md", "sh").splitlines()]
         self.run_(*self.manual[0])
@@ -67,16 +85,31 @@ class Kubernetes(Engine):
         self.run_("helm", "upgrade", "wallaby", "./helm", "--set", "nodes=4,gpu.nodes=2")
         self.assertEqual(self.get("secret", "wallaby")["data"], secret)
         containers = [pod["spec"]["containers"][0] for pod in self.pods(6)]
-        with_gpus = [("--device=cuda" in it["args"], it["resources"]["limits"].get("nvidia.com/gpu")) for it in containers]
+        with_gpus = [
+            ("--device=cuda" in it["args"], it["resources"]["limits"].get("nvidia.com/gpu")) for it in containers
+        ]
         self.assertEqual(with_gpus, 4 * [(False, None)] + 2 * [(True, "1")])
         self.assertEqual(len(self.get("pvc")["items"]), 6)
         self.wait_for(lambda: self.get("pdb", "wallaby")["status"]["expectedPods"] == 6)
         for service in ("wallaby", "wallaby-dashboard"):
             labels = ",".join(map("=".join, self.get("service", service)["spec"]["selector"].items()))
             self.pods(6, "-l", labels)
-        self.run_("helm", "install", "code", "./helm", "-n", "code", "--create-namespace", "--set", "python=/usr/bin/python3")
+        self.run_(
+            "helm",
+            "install",
+            "code",
+            "./helm",
+            "-n",
+            "code",
+            "--create-namespace",
+            "--set",
+            "python=/usr/bin/python3",
+        )
         self.pods(3, "-n", "code")
-        self.assertIn("2 nodes cannot form a cluster of 3 voters", self.try_("helm", "template", "./helm", "--set", "nodes=2").stderr)
+        self.assertIn(
+            "2 nodes cannot form a cluster of 3 voters",
+            self.try_("helm", "template", "./helm", "--set", "nodes=2").stderr,
+        )
 
     def start_pod(self, pod, address):
         """What a kubelet would make of it."""
@@ -95,7 +128,14 @@ class Kubernetes(Engine):
             folder.chmod(0o2770)
             options += ["--volume", f"{folder}:{mount['mountPath']}{':ro' if mount.get('readOnly') else ''}"]
         self.addCleanup(self.try_, "docker", "rm", "--force", f"{self.tag}-{name}")
-        self.run_("docker", "run", "--detach", *options, self.tag, *(it.replace("$(POD)", name) for it in container["args"]))
+        self.run_(
+            "docker",
+            "run",
+            "--detach",
+            *options,
+            self.tag,
+            *(it.replace("$(POD)", name) for it in container["args"]),
+        )
 
     def execute(self, pod, *command):
         return self.try_("docker", "exec", f"{self.tag}-{pod}", *command)
@@ -106,7 +146,9 @@ class Kubernetes(Engine):
 
     def status_of(self, pod, port, path):
         number = next(it["containerPort"] for it in pod["spec"]["containers"][0]["ports"] if it["name"] == port)
-        process = self.run_("docker", "inspect", "--format={{.State.Pid}}", f"{self.tag}-{pod['metadata']['name']}")
+        process = self.run_(
+            "docker", "inspect", "--format={{.State.Pid}}", f"{self.tag}-{pod['metadata']['name']}"
+        )
         return self.try_("nsenter", "-t", process, "-n", sys.executable, "-c", GET, number, path).stdout.strip()
 
     def test_the_pods_form_a_cluster_and_keep_a_study_when_their_addresses_change(self):
@@ -143,4 +185,6 @@ class Kubernetes(Engine):
         nodes = json.loads(self.execute("wallaby-0", "wallaby", "nodes", "--json").stdout)
         self.assertEqual([node["state"] for node in nodes], 4 * ["alive"])
         self.wallaby("run", ROOT / "examples/digits.toml", "--run", "local", "--quiet")
-        self.assertEqual(self.execute("wallaby-2", "wallaby", "hashes", "digits").stdout, self.wallaby("hashes", "local"))
+        self.assertEqual(
+            self.execute("wallaby-2", "wallaby", "hashes", "digits").stdout, self.wallaby("hashes", "local")
+        )

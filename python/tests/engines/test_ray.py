@@ -22,7 +22,9 @@ class Ray(Launched, Engine):
     def setUp(self):
         super().setUp()
         self.write("hidden/wallaby.py", "raise ImportError('no such package')\n")
-        self.environment.update(RAY_ADDRESS="10.211.0.1:6379", RAY_TMPDIR=str(self.root), PAUSE="0.7", RAY_AUTH_MODE="disabled")
+        self.environment.update(
+            RAY_ADDRESS="10.211.0.1:6379", RAY_TMPDIR=str(self.root), PAUSE="0.7", RAY_AUTH_MODE="disabled"
+        )
         start = [sys.executable, "-m", "ray.scripts.scripts", "start", "--block", "--node-ip-address=10.211.0.1"]
         start += ["--object-store-memory=100000000", "--disable-usage-stats"]
         self.start(*start, "--head", "--num-cpus=0", "--include-dashboard=false", name="head")
@@ -30,7 +32,9 @@ class Ray(Launched, Engine):
         self.workers = []
         for at, cpus in enumerate((1, 1, 2)):
             ports = [f"--min-worker-port={11000 + 100 * at}", f"--max-worker-port={11099 + 100 * at}"]
-            self.workers.append(self.start(*start, "--address=10.211.0.1:6379", f"--num-cpus={cpus}", *ports, name=f"worker{at}"))
+            self.workers.append(
+                self.start(*start, "--address=10.211.0.1:6379", f"--num-cpus={cpus}", *ports, name=f"worker{at}")
+            )
             self.wait_for(lambda at=at: "Ray runtime started" in self.log(f"worker{at}"))
 
     def kill_a_worker(self):

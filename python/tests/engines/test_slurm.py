@@ -74,7 +74,9 @@ class Slurm(Engine):
         return subprocess.run(command, timeout=60, **options).stdout.strip()
 
     def submit(self, hosts, name):
-        return self.slurm("sbatch", "--parsable", f"--nodelist={hosts}", f"--output={self.root}/{name}.log", "search.sbatch")
+        return self.slurm(
+            "sbatch", "--parsable", f"--nodelist={hosts}", f"--output={self.root}/{name}.log", "search.sbatch"
+        )
 
     def wait_for_end(self, job):
         self.wait_for(lambda: not self.slurm("squeue", "-h", "-j", job), 240)
@@ -91,7 +93,10 @@ class Slurm(Engine):
         job = self.submit("n[1-3]", "first")
         self.wait_for(lambda: len(self.trained()) >= 24)
         nodes = [it for it in self.json("nodes", "--cluster", f"{self.run_folder}.cluster") if it["slots"]]
-        self.assertEqual(sorted((it["name"], it["slots"], it["memory"]) for it in nodes), [(f"n{at}", 2, 1536 << 20) for at in (1, 2, 3)])
+        self.assertEqual(
+            sorted((it["name"], it["slots"], it["memory"]) for it in nodes),
+            [(f"n{at}", 2, 1536 << 20) for at in (1, 2, 3)],
+        )
         self.assert_secret_is_hidden(self.project / "runs/search.cluster")
         self.slurm("scancel", job)
         self.wait_for_end(job)

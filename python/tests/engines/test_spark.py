@@ -26,23 +26,32 @@ class Spark(Launched, Engine):
     checks = """
 scored = study.best.predict(table).toPandas()
 alone = study.best.predict(scored[["a", "b"]])
-assert len(scored) == 3000 and (scored["prediction"] == scored["label"]).mean() > 0.95
+assert len(scored) == 10_000 and (scored["prediction"] == scored["label"]).mean() > 0.95
 assert (scored["prediction"] == alone["class"]).all()
 assert (scored["probability_up"] - alone["probability_up"]).abs().max() < 1e-6
 """
 
     def setUp(self):
         super().setUp()
-        self.bare = self.bare.replace("HIDDEN", str(self.write("hidden/wallaby.py", "raise ImportError('none')\n").parent))
-        arguments = "--master local-cluster[3,1,1024] --conf spark.ui.enabled=false --conf spark.default.parallelism=3"
+        self.bare = self.bare.replace(
+            "HIDDEN", str(self.write("hidden/wallaby.py", "raise ImportError('none')\n").parent)
+        )
+        arguments = (
+            "--master local-cluster[3,1,1024] --conf spark.ui.enabled=false --conf spark.default.parallelism=3"
+        )
         # The workers keep their logs in Spark's home.
         home = self.root / "spark"
         home.mkdir()
         for name in ("bin", "jars", "python"):
             (home / name).symlink_to(os.path.join(pyspark.__path__[0], name))
-        self.environment.update(PYSPARK_SUBMIT_ARGS=f"{arguments} pyspark-shell", PYSPARK_PYTHON=sys.executable, PAUSE="0.7")
+        self.environment.update(
+            PYSPARK_SUBMIT_ARGS=f"{arguments} pyspark-shell", PYSPARK_PYTHON=sys.executable, PAUSE="0.7"
+        )
         self.environment.update(SPARK_HOME=str(home), SPARK_LOCAL_DIRS=f"{self.root}/tmp")
 
     def kill_a_worker(self):
         own = (it for it in processes() if f"MARK={self.root}\0" in it[2])
-        os.kill(next(pid for pid, words, _ in own if any("CoarseGrainedExecutorBackend" in it for it in words)), signal.SIGKILL)
+        os.kill(
+            next(pid for pid, words, _ in own if any("CoarseGrainedExecutorBackend" in it for it in words)),
+            signal.SIGKILL,
+        )
