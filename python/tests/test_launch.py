@@ -82,19 +82,24 @@ class Launch(Project):
         self.write("table.csv", "x,y\n" + "".join(f"{row},{row * 2.5}\n" for row in range(200)))
         call = {"data": "table.csv", "target": "y", "trials": 2, "epochs": 8, "settings": {"data.partitions": 2}}
         expected = self.wallaby("hashes", wallaby.run("linear", **call).path)
-        self.enterContext(unittest.mock.patch.dict(os.environ, WALLABY_FAULTS="delay:200"))
+        self.enterContext(unittest.mock.patch.dict(os.environ, WALLABY_FAULTS="delay:300"))
         with Local(self.root, 2) as cluster:
 
             def lose_all_nodes():
                 self.wait_for(lambda: any(it["done"] > 0.4 for it in cluster._ask("status")))
+                keepers = list(cluster.keepers.values())
                 cluster._cancel()
+                for process in keepers:
+                    process.wait()
+                cluster._coordinator.kill()
 
             thread = threading.Thread(target=lose_all_nodes)
             thread.start()
             study = wallaby.run("linear", cluster=cluster, **call)
             thread.join()
         self.assertEqual(self.wallaby("hashes", study.path), expected)
-        self.assertLessEqual(self.json("show", study.path)["repeated_epochs"], 2)
+        # At least six, had the trials started over.
+        self.assertLessEqual(self.json("show", study.path)["repeated_epochs"], 4)
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import secrets
+import subprocess
 import sys
 import threading
 import time
@@ -51,6 +52,7 @@ class Cluster(abc.ABC):
         self._store: Optional[pathlib.Path] = None
         self._settings: Settings = {}
         self._exits = contextlib.ExitStack()
+        self._coordinator: Optional[subprocess.Popen[str]] = None
         self._workers: list[threading.Thread] = []
         self._errors: dict[int, list[str]] = {}
         self._released = threading.Event()
@@ -75,7 +77,9 @@ class Cluster(abc.ABC):
 
     def __enter__(self: _Self) -> _Self:
         with contextlib.ExitStack() as exits:
-            self._start_coordinator(exits)
+            self._open_folder(exits)
+            exits.callback(self._stop_coordinator)
+            self._start_coordinator()
             exits.callback(self._release)
             self._acquire()
             self._exits = exits.pop_all()
@@ -84,7 +88,7 @@ class Cluster(abc.ABC):
     def __exit__(self, *_: Any) -> None:
         self._exits.close()
 
-    def _start_coordinator(self, exits: contextlib.ExitStack) -> None:
+    def _open_folder(self, exits: contextlib.ExitStack) -> None:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         lock = exits.enter_context(open(self.path / "lock", "w"))
         try:
@@ -95,26 +99,19 @@ class Cluster(abc.ABC):
         if not secret.exists() or not secret.stat().st_size:
             secret.touch(0o600)
             secret.write_text(secrets.token_hex(32))
-        port = keeper.free_port()
-        seeds = [f"{self._host}:{port}"]
-        (self.path / "cluster.toml").write_text(
-            f'[cluster]\nsecret_file = "{secret.name}"\nseeds = {json.dumps(seeds)}\n'
-        )
-        self._settings = {
-            "secret": secret.read_text(),
-            "seeds": seeds,
-            "voters": 1,
-            "replicas": min(2, self.nodes),
-        }
-        own = {"name": "coordinator", "host": self._host, "port": port, "slots": 0, "archive": True}
-        log = self.path / "coordinator.log"
-        log.write_text("")
-        process = keeper.start(
-            keeper.command(), {**self._settings, **own, "data": str(self.path / "node"), "log": str(log)}
-        )
-        self._coordinator = process
-        exits.callback(self._stop_coordinator)
+        seeds = [f"{self._host}:{keeper.free_port()}"]
+        config = f'[cluster]\nsecret_file = "{secret.name}"\nseeds = {json.dumps(seeds)}\n'
+        (self.path / "cluster.toml").write_text(config)
+        replicas = min(2, self.nodes)
+        self._settings.update(secret=secret.read_text(), seeds=seeds, voters=1, replicas=replicas)
         exits.callback(self._settings.clear)
+
+    def _start_coordinator(self) -> None:
+        log, port = self.path / "coordinator.log", int(self._settings["seeds"][0].rpartition(":")[2])
+        log.write_text("")
+        own = {"name": "coordinator", "host": self._host, "port": port, "slots": 0, "archive": True}
+        own.update(data=str(self.path / "node"), log=str(log))
+        process = self._coordinator = keeper.start(keeper.command(), {**self._settings, **own})
         # It must be alone when it bootstraps, or another node could get the vote.
         deadline = time.monotonic() + self._timeout
         while "takes part" not in log.read_text(errors="replace"):
@@ -123,9 +120,14 @@ class Cluster(abc.ABC):
             time.sleep(0.02)
 
     def _stop_coordinator(self) -> str:
-        assert self._coordinator.stderr
-        self._coordinator.terminate()
-        return "" if self._coordinator.stderr.closed else keeper.wait(self._coordinator)
+        process, self._coordinator = self._coordinator, None
+        if process is None:
+            return ""
+        process.terminate()
+        return keeper.wait(process)
+
+    def _has_coordinator(self) -> bool:
+        return self._coordinator is not None and self._coordinator.poll() is None
 
     def _ask(self, *arguments: str) -> Any:
         return json.loads(output_of([*arguments, "--cluster", str(self.path), "--json"]))
@@ -179,9 +181,7 @@ class Cluster(abc.ABC):
                     self._cancel()
                 time.sleep(0.1)
             with contextlib.suppress(StudyFailed):
-                while (
-                    workers and self._coordinator.poll() is None and self._alive() and time.monotonic() < deadline
-                ):
+                while workers and self._has_coordinator() and self._alive() and time.monotonic() < deadline:
                     time.sleep(0.1)
 
     def stage(self, data: Any, keys: dict[str, Any], as_shards: bool) -> Any:
@@ -197,23 +197,21 @@ class Cluster(abc.ABC):
 
     @contextlib.contextmanager
     def training(self, submit: list[str]) -> Iterator[None]:
-        """Keeps the nodes up, and repeats the command `submit` whenever all copies of some data are lost."""
-        done = threading.Event()
+        """Keeps the cluster up, and repeats the command `submit` whenever all copies of some data are lost."""
+        done, name = threading.Event(), submit[submit.index("--name") + 1]
 
         def restore() -> None:
             while not done.wait(2):
-                if self._coordinator.poll() is not None:
-                    return
                 try:
-                    name = submit[submit.index("--name") + 1]
+                    if not self._has_coordinator():
+                        print(f"restarting the coordinator: {self._stop_coordinator()}", file=sys.stderr)
+                        self._start_coordinator()
                     studies = (it for it in self._ask("status") if it["name"].startswith(name))
-                    if (
-                        any(cause["cause"] == "data_lost" for it in studies for cause in it["causes"])
-                        and self._alive()
-                    ):
+                    causes = [cause["cause"] for it in studies for cause in it["causes"]]
+                    if "data_lost" in causes and self._alive():
                         output_of([*submit, "--json"])
                 except StudyFailed as error:
-                    print(f"the study's data cannot be restored yet: {error}", file=sys.stderr)
+                    print(f"the study cannot continue yet: {error}", file=sys.stderr)
 
         with self._busy:
             self._acquire()

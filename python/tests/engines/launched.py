@@ -17,8 +17,8 @@ began = time.monotonic()
 with CLUSTER as cluster:
     print("ready after", time.monotonic() - began)
     OTHER_WORK
-    space, settings = {"x": dict(low=0.5, high=1.5)}, {"model.resumes": True}
-    study = wallaby.run(train.objective, space=space, metric="loss", trials=6, epochs=6, settings=settings, cluster=cluster)
+    search = {"space": {"x": dict(low=0.5, high=1.5)}, "metric": "loss", "settings": {"model.resumes": True}}
+    study = wallaby.run(train.objective, trials=6, epochs=6, cluster=cluster, **search)
     if len(sys.argv) > 1:
         raise LookupError("of the user")
 print("run", study.path, study.best.value)
@@ -52,7 +52,7 @@ print("rows", study.best.value)
 
 
 class Launched:
-    """A subclass has `engine`, `prelude`, some `other_work`, the expressions `cluster` and `table`, and `kill_a_worker`."""
+    """A subclass has the engine's name, its pieces of the scripts, and `kill_a_worker`."""
 
     def program(self, text, cluster=None):
         text = text.replace("CLUSTER", cluster or self.cluster).replace("TABLE", self.table)
