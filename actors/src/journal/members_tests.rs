@@ -29,6 +29,15 @@ async fn agree(members: &Members) {
     }
 }
 
+/// Has a leader abdicate until another leads: a successor that has not heard it lately does not stand.
+async fn successor_of(members: &Members, leader: NodeId) -> (NodeId, Term) {
+    within(PATIENCE_OF_TESTS, "another member leads", async || {
+        members.journal(leader).abdicate().await;
+        tokio::time::timeout(2 * LEASE, members.leader_but(&[leader])).await.ok()
+    })
+    .await
+}
+
 async fn append(members: &Members, numbers: std::ops::Range<u64>) {
     for number in numbers {
         members.append(number, entry(number)).await;
@@ -124,12 +133,7 @@ async fn a_leader_that_abdicates_is_replaced_although_it_is_not_silent() {
     let follower = members.other_than(leader);
     members.journal(follower).abdicate().await;
     assert_eq!(members.leader().await, (leader, term), "who does not lead lays down nothing");
-    members.journal(leader).abdicate().await;
-    let later = within(PATIENCE_OF_TESTS, "another term begins", async || {
-        let (_, later) = members.leader().await;
-        (later > term).then_some(later)
-    });
-    assert!(later.await > term);
+    assert!(successor_of(&members, leader).await.1 > term);
     append(&members, 3..6).await;
     members.all_have(&numbered(0..6)).await;
     members.stop_all().await;
@@ -139,8 +143,7 @@ async fn a_leader_that_abdicates_is_replaced_although_it_is_not_silent() {
 async fn whoever_has_laid_down_the_lead_may_lead_again() {
     let members = Members::founded(3).await;
     let (first, _) = members.leader().await;
-    members.journal(first).abdicate().await;
-    let (second, _) = members.leader_but(&[first]).await;
+    let (second, _) = successor_of(&members, first).await;
     let third = members.nodes.iter().find(|it| ![first, second].contains(it)).unwrap();
     members.isolate(*third);
     append(&members, 0..3).await;
