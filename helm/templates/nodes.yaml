@@ -1,7 +1,4 @@
 {{- $all := add .Values.nodes .Values.gpu.nodes }}
-{{- if not (has (int .Values.voters) (list 1 3 5 7)) }}
-{{- fail (printf "voters is %v, expected 1, 3, 5 or 7" .Values.voters) }}
-{{- end }}
 {{- if lt $all (int .Values.voters) }}
 {{- fail (printf "%d nodes cannot form a cluster of %v voters: raise nodes, or lower voters" $all .Values.voters) }}
 {{- end }}
@@ -125,7 +122,7 @@ spec:
         - { name: tmp, emptyDir: {} }
         - name: secret
           secret:
-            secretName: {{ $.Values.existingSecret | default $name }}
+            secretName: {{ $.Values.existingSecret | default $name | quote }}
             defaultMode: 256
   volumeClaimTemplates:
     - metadata: { name: data }

@@ -78,6 +78,35 @@ class Launch(Project):
             )
         self.assertEqual((study.best.value, len(study.epochs)), (4, 2))
 
+    def test_logs_are_fetched_and_retry_and_enqueue_reach_the_cluster(self):
+        code = """
+            import os
+
+            def objective(config):
+                print("of", config["x"])
+                return config["x"] / os.path.exists(os.environ["REPAIRED"])
+        """
+        self.write("repairable.py", code)
+        self.enterContext(unittest.mock.patch.dict(os.environ, REPAIRED=str(self.root / "repaired")))
+        objective, call = (
+            wallaby.source.load("repairable.py:objective"),
+            {"space": {"x": dict(low=0, high=999)}, "metric": "loss"},
+        )
+        with Local(self.root, 1) as cluster:
+            with self.assertRaises(wallaby.StudyFailed) as failed:
+                wallaby.run(objective, trials=1, cluster=cluster, **call)
+            study = failed.exception.study
+            self.assertIn("ZeroDivisionError", study.log(0))
+            (self.root / "repaired").touch()
+            study.retry()
+            self.assertEqual(study.best.trial, 0)
+            study.enqueue(x=0)
+        with Local(self.root, 1) as cluster:
+            study = wallaby.run(objective, trials=2, cluster=cluster, **call)
+        self.assertEqual((study.best.config, study.log(1).splitlines()[0]), ({"x": 0}, "of 0"))
+        with self.assertRaisesRegex(wallaby.StudyFailed, "inside its `with` block"):
+            study.retry()
+
     def test_a_study_outlives_all_its_nodes_and_keeps_its_finished_epochs(self):
         self.write("table.csv", "x,y\n" + "".join(f"{row},{row * 2.5}\n" for row in range(200)))
         call = {"data": "table.csv", "target": "y", "trials": 2, "epochs": 8, "settings": {"data.partitions": 2}}

@@ -5,6 +5,7 @@ epoch in a lasting folder. The engine's workers run nodes with scratch folders, 
 """
 
 import abc
+import concurrent.futures
 import contextlib
 import fcntl
 import json
@@ -20,13 +21,16 @@ from typing import Any, Optional, TypeVar, Union
 
 from . import frames, keeper
 from .keeper import Settings
-from .process import StudyFailed, output_of
+from .process import StudyFailed, output_of, program
 from .study import Study
 
 _Self = TypeVar("_Self", bound="Cluster")
 
 # A node that ends so often before the cluster is ready will not start.
 _STARTS_MAX = 3
+
+# A study that starts within so many looks finds the nodes still there.
+_IN_THE_WAY_LOOKS = 4
 
 _RESTART_SECONDS = 1
 _STOP_SECONDS = 20
@@ -71,6 +75,10 @@ class Cluster(abc.ABC):
     def _shortage(self) -> str:
         """What was asked of the engine, and what it has."""
 
+    def _is_in_the_way(self) -> bool:
+        """Whether the nodes may keep other work from running."""
+        return False
+
     def _write(self, data: Any, folder: pathlib.Path) -> Optional[list[frames.Shard]]:
         """Has the workers write the engine's own kind of data; None for any other."""
         return None
@@ -82,8 +90,27 @@ class Cluster(abc.ABC):
             self._start_coordinator()
             exits.callback(self._release)
             self._acquire()
+            ended = threading.Event()
+            thread = threading.Thread(target=self._make_way, args=(ended,), daemon=True)
+            thread.start()
+            exits.callback(thread.join)
+            exits.callback(ended.set)
             self._exits = exits.pop_all()
         return self
+
+    def _make_way(self, ended: threading.Event) -> None:
+        """Between studies, the user's other work on the engine would wait forever for what the nodes hold."""
+        seen = 0
+        while not ended.wait(0.5):
+            if not self._workers or not self._busy.acquire(blocking=False):
+                seen = 0
+                continue
+            try:
+                seen = seen + 1 if self._is_in_the_way() else 0
+                if seen >= _IN_THE_WAY_LOOKS:
+                    self._release()
+            finally:
+                self._busy.release()
 
     def __exit__(self, *_: Any) -> None:
         self._exits.close()
@@ -168,6 +195,8 @@ class Cluster(abc.ABC):
                     f"{self._shortage()}, and nodes must reach {self._settings['seeds'][0]} by TCP and UDP{last}"
                 )
             time.sleep(0.1)
+        # The leader hears from a node a moment after the gossip does, and places data on those that it knows.
+        time.sleep(0.5)
 
     def _release(self) -> None:
         """Stops the nodes, and gives their resources back."""
@@ -224,17 +253,36 @@ class Cluster(abc.ABC):
                 thread.join(_STOP_SECONDS)
 
     def fetch(self, name: str, run: pathlib.Path) -> None:
-        """Writes a study's run folder."""
+        """Writes a study's run folder, with the logs that the nodes still have."""
         self._ask("fetch", name, str(run), "--no-data")
+        if "folder" not in json.loads((run / "study.json").read_text(encoding="utf-8"))["model"]:
+            return
+
+        def fetch_log(trial: int) -> None:
+            command = [program(), "logs", name, str(trial), "--cluster", str(self.path)]
+            if text := subprocess.run(command, capture_output=True).stdout:
+                (run / "logs" / f"trial-{trial}.txt").write_bytes(text)
+
+        (run / "logs").mkdir(exist_ok=True)
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            list(pool.map(fetch_log, (row["trial"] for row in self._ask("trials", name))))
 
     @contextlib.contextmanager
-    def fetching(self, study: Study, folder: Union[str, os.PathLike[str]]) -> Iterator[None]:
+    def fetching(self, study: Study, folder: Union[str, os.PathLike[str]], submit: list[str]) -> Iterator[None]:
         """Makes `study` a local run once it has ended, also without a result: its logs are needed then."""
+        name, at = str(study.path), ["--cluster", str(self.path)]
+        run = pathlib.Path(folder, f"{name}-{self.engine}")
+
+        def change(command: str, *arguments: str) -> None:
+            with self.training(submit):
+                output_of([command, name, *at, *arguments])
+                if command == "retry":
+                    output_of(["watch", name, *at, "--quiet"])
+                    self.fetch(name, run)
 
         def fetch() -> None:
-            run = pathlib.Path(folder, f"{study.path}-{self.engine}")
-            self.fetch(str(study.path), run)
-            study.path, study.cluster = run, None
+            self.fetch(name, run)
+            study.path, study.cluster, study._change = run, None, change
 
         try:
             yield

@@ -1,5 +1,6 @@
 """Runs Wallaby's nodes as Ray tasks."""
 
+import json
 import os
 import pathlib
 from typing import Any, Optional, Union
@@ -84,6 +85,9 @@ class _Ray(Cluster):
         for task in list(self.tasks.values()):
             ray.cancel(task, force=True)
 
+    def _is_in_the_way(self) -> bool:
+        return bool(ray.available_resources().get("CPU", 0) < 1)
+
     def _shortage(self) -> str:
         wanted = ", ".join(f"{name}={amount}" for name, amount in self.resources.items() if amount)
         total = ray.cluster_resources()
@@ -93,11 +97,30 @@ class _Ray(Cluster):
         if not type(data).__module__.startswith("ray.data"):
             return None
 
-        def write(table: Any) -> dict[str, list[str]]:
-            shards = frames.write([table], str(folder))
-            return {"name": [name for name, _ in shards], "digest": [digest for _, digest in shards]}
+        import pyarrow
+
+        def write_all(types: dict[str, Any]) -> list[list[str]]:
+            def write(table: Any) -> dict[str, list[Any]]:
+                fields = [
+                    it.with_type(types.get(it.name, it.type)) if it.type == "null" else it for it in table.schema
+                ]
+                shards = frames.write([table.cast(pyarrow.schema(fields))], str(folder))
+                schema = table.schema.serialize().to_pybytes().hex()
+                return {"shard": [json.dumps([*shard, schema]) for shard in shards]}
+
+            rows = data.map_batches(write, batch_size=None, batch_format="pyarrow").take_all()
+            return [json.loads(row["shard"]) for row in rows]
 
         # The Dataset's own tasks may need the resources that the nodes hold.
         self._release()
-        rows = data.map_batches(write, batch_size=None, batch_format="pyarrow").take_all()
-        return [(row["name"], row["digest"]) for row in rows]
+        shards = write_all({})
+        # Where a block has only nulls in a column, Ray leaves its type open.
+        schemas = (
+            pyarrow.ipc.read_schema(pyarrow.py_buffer(bytes.fromhex(it)))
+            for it in sorted({it[2] for it in shards})
+        )
+        fields = [field for schema in schemas for field in schema]
+        types = {it.name: it.type for it in fields if it.type != "null"}
+        if any(it.type == "null" and it.name in types for it in fields):
+            shards = write_all(types)
+        return [(name, digest) for name, digest, _ in shards]

@@ -5,6 +5,7 @@ import argparse
 import os
 import pathlib
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -13,7 +14,7 @@ from typing import Any, Optional
 from . import keeper
 from .keeper import Settings
 from .launch import Cluster
-from .process import StudyFailed, program
+from .process import StudyFailed, output_of, program
 
 
 def _scontrol(*arguments: str) -> str:
@@ -66,6 +67,7 @@ def main() -> int:
     parser.add_argument(
         "--set", action="append", default=[], metavar="KEY=VALUE", help="override a key of the file"
     )
+    parser.add_argument("--trials", type=int, help="extend the study to so many trials")
     parser.add_argument("--scratch", help="node-local folder for data and checkpoints; default: $TMPDIR")
     parser.add_argument("--timeout", type=float, default=120, help="seconds to wait for the nodes; default: 120")
     given = parser.parse_args()
@@ -76,12 +78,19 @@ def main() -> int:
     signal.signal(signal.SIGTERM, _interrupt)
     run = given.run.absolute()
     cluster = _Slurm(run.with_name(f"{run.name}.cluster"), given.scratch, given.timeout)
+    is_ours = (run / "run.json").exists() and cluster.path.exists()
+    if run.exists() and not is_ours and (not run.is_dir() or any(run.iterdir())):
+        parser.error(
+            f"--run {given.run}: is in use, expected a new folder or that of an earlier job of this study"
+        )
     name, at = re.sub(r"[^A-Za-z0-9_-]+", "-", run.name)[:64], ["--cluster", str(cluster.path)]
     submit = ["submit", given.study, "--name", name, *(f"--set={it}" for it in given.set), *at]
     with cluster, cluster.training(submit):
-        print(f"{cluster.nodes} nodes are ready; `wallaby status {' '.join(at)}` shows the study", flush=True)
+        print(f"{cluster.nodes} nodes are ready; `wallaby status {shlex.join(at)}` shows the study", flush=True)
         if code := subprocess.run([program(), *submit]).returncode:
             return code
+        if given.trials and given.trials > cluster._ask("status", name)["trials_max"]:
+            output_of(["extend", name, "--trials", str(given.trials), *at])
         code = subprocess.run([program(), "watch", name, *at]).returncode
         cluster.fetch(name, run)
     print(f"results in {given.run}")

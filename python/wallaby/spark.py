@@ -6,7 +6,6 @@ import os
 import pathlib
 import tarfile
 import tempfile
-import threading
 import uuid
 from collections.abc import Iterator
 from typing import Any, Optional, Union
@@ -53,25 +52,9 @@ class _Spark(Cluster):
         super().__init__(folder, context.getConf().get("spark.driver.host"), nodes, timeout)
         self._store = pathlib.Path(store or self.path / "data").absolute()
 
-    def __enter__(self) -> "_Spark":
-        super().__enter__()
-        ended = threading.Event()
-        thread = threading.Thread(target=self._make_way, args=(ended,), daemon=True)
-        thread.start()
-        self._exits.callback(thread.join)
-        self._exits.callback(ended.set)
-        return self
-
-    def _make_way(self, ended: threading.Event) -> None:
-        """Any other job would wait forever for the slots that the nodes hold."""
+    def _is_in_the_way(self) -> bool:
         tracker = self.context.statusTracker()
-        while not ended.wait(0.3):
-            if self._workers and self._busy.acquire(blocking=False):
-                try:
-                    if set(tracker.getActiveJobsIds()) - set(tracker.getJobIdsForGroup(self.group)):
-                        self._release()
-                finally:
-                    self._busy.release()
+        return bool(set(tracker.getActiveJobsIds()) - set(tracker.getJobIdsForGroup(self.group)))
 
     def _serve(self, index: int, settings: Settings) -> str:
         # Local, so that it is pickled by value and runs where the package is missing.

@@ -127,13 +127,14 @@ def run(
         study.path = pathlib.Path(progress.name)
 
     try:
-        with launched.training(arguments) if launched else contextlib.nullcontext():
+        submit = arguments
+        with launched.training(submit) if launched else contextlib.nullcontext():
             if cluster:
                 printed: list[str] = []
                 follow([*arguments, "--json"], printed.append, progress.warn)
                 progress.name = json.loads("".join(printed))["study"]
                 study.path, arguments = pathlib.Path(progress.name), ["watch", progress.name, "--cluster", cluster]
-            with launched.fetching(study, folder) if launched else contextlib.nullcontext():
+            with launched.fetching(study, folder, submit) if launched else contextlib.nullcontext():
                 follow([*arguments, "--json"], take, progress.warn, plan.copied)
     except KeyboardInterrupt:
         results = "" if launched else f", or see results with wallaby.Study({str(study.path)!r})"
@@ -397,13 +398,14 @@ def _file_of(data):
         arrays = dict(zip("xy", map(np.asarray, data))) if isinstance(data, tuple) else {"x": data}
         np.savez(file, **arrays)
         return "data.npz", file.getvalue()
+    if (engine := type(data).__module__.partition(".")[0]) in ("ray", "pyspark"):
+        cluster = f"cluster=wallaby.{engine.removeprefix('py')}.cluster(…)"
+        raise TypeError(f"data is a distributed table: train on it with {cluster}, or pass a pandas DataFrame")
     if hasattr(data, "write_parquet"):
         data.write_parquet(file)
         return "data.parquet", file.getvalue()
     if not hasattr(data, "to_parquet"):
-        kind = type(data).__module__.partition(".")[0].removeprefix("py")
-        hint = f"; it needs cluster=wallaby.{kind}.cluster(…)" if kind in ("ray", "spark") else ""
-        raise TypeError(f"data is a {type(data).__name__}, expected a path, a DataFrame or arrays{hint}")
+        raise TypeError(f"data is a {type(data).__name__}, expected a path, a DataFrame or arrays")
     data = data.rename(columns=str)
     try:
         importlib.import_module("pyarrow")
@@ -421,6 +423,8 @@ class Study:
         self._code: Optional[Callable] = None
         self._forked: Optional[Callable] = None
         self._identity = ""
+        # For the copy of a launched cluster's study: runs a command on the original.
+        self._change: Optional[Callable[..., None]] = None
 
     def _unchanged_code(self) -> Optional[Callable]:
         """The function or class in this process, unless something that it uses has been redefined."""
@@ -455,11 +459,15 @@ class Study:
 
     def enqueue(self, **config: Any) -> None:
         """Queues a configuration as the next trial. Omitted hyperparameters are sampled."""
-        self._ask("enqueue", *(f"{name}={json.dumps(_plain(value))}" for name, value in config.items()))
+        (self._change or self._ask)(
+            "enqueue", *(f"{name}={json.dumps(_plain(value))}" for name, value in config.items())
+        )
 
     def retry(self, *trials: int) -> None:
         """Reruns failed trials, all of them by default, and waits for the study."""
-        if self.cluster:
+        if self._change:
+            self._change("retry", *map(str, trials))
+        elif self.cluster:
             self._ask("retry", *map(str, trials))
             self._ask("wait")
         elif self._forked and not self._unchanged_code():

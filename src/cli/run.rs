@@ -53,7 +53,7 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
     let mut run = args.run.clone();
     if let Some(first) = run.clone().filter(|_| args.ensure) {
         match service.ensure(&file, &StudyRef::Local(first))? {
-            Ensured::Start(study) => run = Some(study.to_string().into()),
+            Ensured::Start(study) | Ensured::Restore(study) => run = Some(study.to_string().into()),
             Ensured::Exists(_, Some(runnable)) => {
                 return foreground(runnable, file.run.slots, args.manner, registry);
             }

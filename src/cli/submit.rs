@@ -60,17 +60,19 @@ fn study_name(text: &str) -> Result<String, String> {
 pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
     let service = connect(&args.cluster, registry)?;
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
-    let mut name = args.name.clone();
+    let (mut name, mut restores) = (args.name.clone(), false);
     if let Some(first) = name.clone().filter(|_| args.ensure) {
         match service.ensure(&file, &StudyRef::Cluster(first))? {
             Ensured::Start(study) => name = Some(study.name()),
+            Ensured::Restore(study) => (name, restores) = (Some(study.name()), true),
             Ensured::Exists(study, _) => {
                 show(&json::text(serde_json::json!({"study": study.name()})));
                 return Ok(Code::Done);
             }
         }
     }
-    let options = SubmitOptions { name, priority: args.priority, data_of: args.data_of.clone() };
+    let options =
+        SubmitOptions { name, priority: args.priority, data_of: args.data_of.clone(), restores };
     let submitted = service.submit(file, options, reading(), show_upload);
     update_line("");
     let submitted = submitted?;

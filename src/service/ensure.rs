@@ -16,12 +16,14 @@ use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
 use wallaby_actors::journal::JournalError;
-use wallaby_core::spec::{Budget, SamplerKind};
+use wallaby_core::spec::SamplerKind;
 use wallaby_core::study::{Phase, Study};
 
 pub(crate) enum Ensured {
     /// The study file is to be run or submitted under this name.
     Start(StudyRef),
+    /// The cluster study exists, and is to be submitted again for the data that it may have lost.
+    Restore(StudyRef),
     /// The study exists, with the requested budget.
     Exists(StudyRef, Option<Runnable>),
 }
@@ -73,14 +75,7 @@ impl Service {
 
     fn proceed(&self, file: &StudyFile, name: StudyRef, study: &Study) -> Result<Ensured, Error> {
         let larger = larger_budget(file, study);
-        let (now, wanted) = (study.creation.spec.budget, file.budget);
-        let (trials, epochs) = (now.trials.max(wanted.trials), now.epochs.max(wanted.epochs));
-        // `submit` takes no file with another budget than the study's.
-        let goes_on = match (&study.phase, &larger) {
-            (Phase::Ended(_), None) => false,
-            (Phase::Paused(_), None) => true,
-            _ => wanted == Budget { trials, epochs, ..now },
-        };
+        let goes_on = larger.is_some() || !matches!(study.phase, Phase::Ended(_));
         let runnable = match (larger, &name) {
             (Some(request), _) => self.extend(&name, &request)?.runnable,
             (None, StudyRef::Local(_)) => self.resume(&name)?.runnable,
@@ -88,7 +83,7 @@ impl Service {
         };
         // Submitting again restores lost data.
         if matches!(name, StudyRef::Cluster(_)) && goes_on && !file.data.is_absent() {
-            return Ok(Ensured::Start(name));
+            return Ok(Ensured::Restore(name));
         }
         Ok(Ensured::Exists(name, runnable))
     }

@@ -6,19 +6,23 @@ use crate::api::responses::Submitted;
 use crate::api::roles::Operation;
 use crate::cluster::{Client, ClusterError, block_on};
 use crate::error::Error;
+use crate::format::text::listed;
 use crate::run::advice::doubts;
 use crate::run::code::resources;
-use crate::run::same_study::adopt;
+use crate::run::same_study::{adopt, match_data};
 use crate::run::shards;
 use crate::run::too_large::too_large;
 use crate::study_file::StudyFile;
+use std::path::Path;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState};
+use wallaby_core::ids::Digest;
 use wallaby_core::record::Record;
 use wallaby_core::resources::{Capacity, Request};
 use wallaby_core::spec::PolicyKind;
-use wallaby_core::study::Study;
+use wallaby_core::study::{Phase, Study};
 use wallaby_data::Tell;
+use wallaby_programs::project::archive;
 use wallaby_programs::{NESTED, own_name};
 use wallaby_train::DeviceKind;
 
@@ -35,6 +39,8 @@ pub(crate) struct SubmitOptions {
     pub(crate) priority: Option<u32>,
     /// The cluster study whose data is reused.
     pub(crate) data_of: Option<String>,
+    /// The study of this name is known to be the same one, so only its data is compared.
+    pub(crate) restores: bool,
 }
 
 impl Service {
@@ -82,7 +88,14 @@ impl Service {
                 "{why}: finish the upgrade, or remove the old members"
             )));
         }
-        let understood = understood.with_snapshot(&[&client.config().secret_file])?;
+        // A log of this very command would differ each time.
+        let private =
+            [&*client.config().secret_file, Path::new("/dev/stdout"), Path::new("/dev/stderr")];
+        let mut understood = understood.with_snapshot(&private)?;
+        let current = Study::replay(&stored).ok();
+        if let Some(study) = current.as_ref().filter(|_| !options.restores) {
+            self.keep_snapshot(&mut understood.archive, study)?;
+        }
         // Whatever device computes there, this much is in the node's memory.
         if let Some(node) = smallest(&nodes)
             && let Some(why) = too_large(&understood, node.memory, DeviceKind::Cuda, &self.registry)
@@ -103,8 +116,15 @@ impl Service {
             );
             search.adaptation = None;
         }
-        if let Some(Record::StudyCreated(then)) = stored.first().map(|it| &it.record)
-            && !adopt(&mut prepared, &stored, Study::replay(&stored).ok().as_ref())
+        let then = stored.first().and_then(|entry| match &entry.record {
+            Record::StudyCreated(then) => Some(&**then),
+            _ => None,
+        });
+        if let Some(then) = then.filter(|then| options.restores && match_data(&mut prepared, then))
+        {
+            prepared.creation = then.clone();
+        } else if let Some(then) = then
+            && !adopt(&mut prepared, &stored, current.as_ref())
             && let Some(what) = shards::differences(&then.manifest, &prepared.creation.manifest)
         {
             return Err(Error::Unfit(format!(
@@ -136,6 +156,37 @@ impl Service {
         }
         let (study, Upload { blobs, bytes, .. }) = (sent.study, sent.upload);
         Ok(Submitted { study: study.name, id: study.id, blobs, bytes, data_lacking: sent.lacking })
+    }
+}
+
+impl Service {
+    /// Files that have appeared since a study started, such as its own output, make no other study.
+    fn keep_snapshot(&self, snapshot: &mut Option<Vec<u8>>, study: &Study) -> Result<(), Error> {
+        let (name, code) = (&study.creation.spec.name, study.creation.manifest.code);
+        let Some((new, code)) = snapshot.as_ref().zip(code) else { return Ok(()) };
+        let has_failed = matches!(study.phase, Phase::Ended(_)) && study.best().is_none();
+        if has_failed || Digest::of(new) == code.digest {
+            return Ok(());
+        }
+        let Ok(old) = block_on(self.client(Operation::BeginStudy)?.blob(code.digest)) else {
+            return Ok(());
+        };
+        let Ok((then, now)) =
+            archive::digests(&old).and_then(|it| Ok((it, archive::digests(new)?)))
+        else {
+            return Ok(());
+        };
+        let changed: Vec<&String> =
+            then.keys().filter(|file| now.get(*file) != then.get(*file)).collect();
+        if changed.is_empty() {
+            self.warn(&format!(
+                "{name} keeps the code snapshot that it started with, without the new files"
+            ));
+            *snapshot = Some(old);
+        } else {
+            self.warn(&format!("changed or removed since {name} started: {}", listed(changed)));
+        }
+        Ok(())
     }
 }
 

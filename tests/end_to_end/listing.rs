@@ -91,8 +91,8 @@ fn the_keys_of_every_listing_stay_as_they_are() {
         (&["hashes", run, "--json"], "epochs state trial"),
         (
             &["best", run, "--json"],
-            "config direction epoch family metric metrics objective state_blake3 study test trial \
-             weights weights_blake3",
+            "attributes config direction ensemble epoch family metric metrics objective selection \
+             state_blake3 study test trial weights weights_blake3",
         ),
         (&["export", run, "--format", "json", "--json"], "bytes path rows table"),
         (&["clean", "--json"], "bytes files removed run why"),

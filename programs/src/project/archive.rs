@@ -8,6 +8,7 @@ use std::fs::{self, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use wallaby_core::ids::Digest;
 
 /// The largest project.
 pub const BYTES_MAX: u64 = 1_000_000_000;
@@ -164,6 +165,19 @@ fn default_reason(path: &Path, elsewhere: &BTreeSet<PathBuf>) -> Option<&'static
         "pem" | "key" => Some("credentials"),
         _ => None,
     }
+}
+
+/// The digest of each file of an archive, by its path.
+pub fn digests(archive: &[u8]) -> io::Result<BTreeMap<String, Digest>> {
+    let mut files = BTreeMap::new();
+    for entry in tar::Archive::new(archive).entries()? {
+        let (mut entry, mut bytes) = (entry?, Vec::new());
+        if entry.header().entry_type().is_file() {
+            entry.read_to_end(&mut bytes)?;
+            files.insert(entry.path()?.to_string_lossy().into_owned(), Digest::of(&bytes));
+        }
+    }
+    Ok(files)
 }
 
 /// Writes an archive's files into `target`. It may come from anybody, so only regular files and

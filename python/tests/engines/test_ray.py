@@ -37,6 +37,16 @@ class Ray(Launched, Engine):
             )
             self.wait_for(lambda at=at: "Ray runtime started" in self.log(f"worker{at}"))
 
+    def test_nodes_make_way_for_a_dataset_and_a_block_may_lack_a_column(self):
+        script = """
+import pyarrow
+with wallaby.ray.cluster(nodes=4) as cluster:
+    blocks = [{"x": [0, 1, 2] * 9, "kind": [kind, None, kind] * 9, "y": [0.5, 1, 2.5] * 9} for kind in (None, "a")]
+    table = ray.data.from_arrow([pyarrow.table(block) for block in blocks]).materialize()
+    wallaby.run("linear", data=table, target="y", trials=1, epochs=1, cluster=cluster)
+"""
+        self.finish(self.script(self.prelude + script))
+
     def kill_a_worker(self):
         """A Ray node with one CPU, with all that runs on it."""
         table = subprocess.check_output(["ps", "-eo", "pid=,ppid="], text=True)

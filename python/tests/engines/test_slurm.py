@@ -102,6 +102,7 @@ class Slurm(Engine):
         self.wait_for_end(job)
         self.assert_nothing_is_left()
         self.assertLess(len(set(self.trained())), 36)
+        self.write("notes.md", "a file that is new in the project")
         self.assertEqual(self.wait_for_end(self.submit("n[4-6]", "second")), "0:0", self.log("second"))
         self.assert_nothing_is_left()
         # Each of the six trials loses the epoch that was under way, and at worst the one before.
@@ -125,6 +126,9 @@ class Slurm(Engine):
         del self.environment["WALLABY_FAULTS"]
         self.assert_equals_a_local_run(self.run_folder)
         self.wallaby("predict", self.run_folder, "--data", "table.csv")
+        self.write("search.sbatch", block("slurm.md", "sh").rstrip() + " --trials 7\n")
+        self.assertEqual(self.wait_for_end(self.submit("n[1-3]", "more")), "0:0", self.log("more"))
+        self.assertEqual([row["end"] for row in self.json("trials", self.run_folder)], 7 * ["completed"])
 
     def test_a_wrong_study_or_scratch_folder_ends_the_job_with_its_error(self):
         self.write("study.toml", NETWORK.replace("label", "missing"))

@@ -229,7 +229,10 @@ impl LedStudy {
     /// What must not be lost when it is over: the best states, the test rows and the code.
     fn lasting(&self) -> impl Iterator<Item = Digest> {
         let (study, manifest) = (self.study(), &self.study().creation.manifest);
-        let data = manifest.test_blobs().chain(&manifest.code).map(|blob| blob.digest);
+        // Nobody has a source for the stand-in of a program's data.
+        let stand_in = study.creation.spec.keeps_slots().then_some(&manifest.validation);
+        let data =
+            manifest.test_blobs().chain(&manifest.code).chain(stand_in).map(|blob| blob.digest);
         self.best().into_iter().chain(data).chain(study.top_states())
     }
 
