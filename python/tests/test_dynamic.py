@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import os
 import subprocess
 import unittest
 
@@ -189,7 +190,7 @@ class FromAFile(Project):
         self.wallaby(*run)
         self.assertEqual(self.trials("many"), expected)
 
-        self.start_cluster(3, lambda name: [])
+        self.start_cluster(3, lambda name: ["--user", os.geteuid()])
         self.wallaby("submit", "study.toml", "--name", "remote")
         self.wait_for(lambda: len(self.trials("remote")) > 10)
         self.nodes["n1"].kill()

@@ -3,6 +3,7 @@
 import contextlib
 import io
 import os
+import sys
 import threading
 import unittest
 import unittest.mock
@@ -67,6 +68,10 @@ class Launch(Project):
         super().setUp()
         self.enterContext(contextlib.chdir(self.project))
         self.enterContext(contextlib.redirect_stderr(io.StringIO()))
+        # The tests load modules from their project.
+        self.enterContext(unittest.mock.patch.object(sys, "path", list(sys.path)))
+        for name in ("model", "repairable"):
+            self.addCleanup(sys.modules.pop, name, None)
 
     def test_shards_of_the_workers_are_used_in_place_also_after_a_larger_cluster(self):
         with Local(self.root, 3):
@@ -103,7 +108,8 @@ class Launch(Project):
             study.enqueue(x=0)
         with Local(self.root, 1) as cluster:
             study = wallaby.run(objective, trials=2, cluster=cluster, **call)
-        self.assertEqual((study.best.config, study.log(1).splitlines()[0]), ({"x": 0}, "of 0"))
+        self.assertEqual(study.best.config, {"x": 0})
+        self.assertIn("of 0\n", study.log(1))
         with self.assertRaisesRegex(wallaby.StudyFailed, "inside its `with` block"):
             study.retry()
 

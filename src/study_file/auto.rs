@@ -90,8 +90,7 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
     // A handful of groups or times may not fill the folds.
     let is_plain = !is_set("data", &["time", "group"]);
     if !validates
-        && rows >= 10
-        && rows <= FOLDED_ROWS_MAX
+        && (10..=FOLDED_ROWS_MAX).contains(&rows)
         && values <= FOLDED_VALUES_MAX
         && is_plain
     {
