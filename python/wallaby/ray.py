@@ -42,7 +42,7 @@ def cluster(
             "nodes cannot reach a Ray Client; run this script on the cluster, with `ray job submit`"
         )
     if cpus < 1 or cpus % 1 or gpus % 1:
-        raise ValueError(f"cpus={cpus} and gpus={gpus}: expected whole numbers, and at least one CPU")
+        raise ValueError(f"cpus={cpus} and gpus={gpus}: expected integers, and at least one CPU")
     made = _Ray(folder, ray.util.get_node_ip_address(), nodes, timeout)
     made.resources = {"cpus": int(cpus), "gpus": int(gpus), "memory": memory}
     made.options = {

@@ -95,7 +95,7 @@ async fn run(
     }
     let handed_over = tokio::select! {
         ended = node.ended() => ended.map(|()| true)?,
-        // It may be gone for good: nobody knows yet. An archive's folder outlasts those of the others.
+        // Its loss may be permanent. An archive's folder outlasts those of the others.
         () = signals.next() => !config.archive && {
             say(&format!("{name} hands over; on a second signal, it exits immediately\n"));
             tokio::select! {

@@ -20,7 +20,7 @@ const LINES_MAX: usize = 40;
 /// So many rows are shown as they are.
 const FIRST_ROWS: usize = 5;
 
-/// The table, and what is learnt, a line each.
+/// The table and the task, a line each.
 pub(crate) fn data_table(understood: &Understood) -> String {
     let Some(Table { source, mut columns, why, rows: [training, validation, test] }) =
         Table::of(understood)

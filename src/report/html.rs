@@ -42,7 +42,7 @@ const FRAME: &str = include_str!("page/page.html");
 pub(crate) const LIBRARY: &str = include_str!("vendor/echarts-5.5.1.min.js");
 const CHOSEN: &str = include_str!("page/chosen.js");
 const TABS: &str = include_str!("page/tabs.js");
-/// They draw the page, each time anew.
+/// They render the page from scratch each time.
 const SCRIPTS: [&str; 16] = [
     include_str!("page/data.js"),
     include_str!("page/look.js"),
@@ -118,7 +118,7 @@ pub(crate) fn html(study: &Study, past: &Past, facts: &Facts, label: Label) -> S
     page(&format!("<script>{LIBRARY}</script>"), &json, &drawing)
 }
 
-/// `show(content)` draws the page, or draws it anew.
+/// `show(content)` renders the page, replacing any earlier content.
 pub(crate) fn scripts() -> String {
     format!("{CHOSEN}\n{TABS}\nfunction show(content) {{\n{}}}\n", SCRIPTS.concat())
 }

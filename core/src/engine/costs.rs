@@ -129,7 +129,7 @@ impl Costs {
         self.slow.extend((slowness >= SLOW).then_some((node, unit)));
     }
 
-    /// A node's speed is to be measured anew.
+    /// Discards the measurements of a node's speed.
     pub(super) fn forget_speed(&mut self, node: NodeId) {
         self.ratios.remove(&node);
         self.slowness.remove(&node);

@@ -47,7 +47,7 @@ impl Exclusions {
         }
     }
 
-    /// Somebody may have repaired this node, or all of them.
+    /// An operator may have repaired this node, or all of them.
     pub(super) fn probe_now(&mut self, node: Option<NodeId>) {
         let chosen = self.quarantined.iter_mut().filter(|(id, _)| node.is_none_or(|it| it == **id));
         chosen.for_each(|(_, exclusion)| *exclusion = Exclusion::default());
