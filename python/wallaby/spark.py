@@ -7,6 +7,7 @@ import pathlib
 import tarfile
 import tempfile
 import uuid
+import warnings
 from collections.abc import Iterator
 from typing import Any, Optional, Union
 
@@ -129,6 +130,23 @@ def transform(best: Best, frame: Any) -> Any:
             yield from (_scored(batch, folder, names) for batch in batches if batch.num_rows)
 
     return frame.mapInArrow(score, StructType([*frame.schema.fields, *added]))
+
+
+def warn_of_local_times(data: Any) -> None:
+    """Warns if `data` may come from `toPandas()`, which converts timestamps to the session's zone and drops it."""
+    from pyspark.sql import SparkSession
+
+    types = data.dtypes.items() if hasattr(data, "select_dtypes") else []
+    naive = [name for name, kind in types if getattr(kind, "kind", "") == "M" and not getattr(kind, "tz", None)]
+    session = SparkSession.getActiveSession() if naive else None
+    zone = session.conf.get("spark.sql.session.timeZone") if session else "UTC"
+    if zone not in ("UTC", "Etc/UTC", "GMT", "Etc/GMT", "Z", "+00:00"):
+        warnings.warn(
+            f"column {naive[0]!r} has no time zone, and the Spark session is in {zone}. If it comes from "
+            "toPandas(), its times differ from the UTC times of a model trained on a Spark DataFrame. Pass the "
+            "Spark DataFrame itself, or set spark.sql.session.timeZone to UTC before toPandas()",
+            stacklevel=3,
+        )
 
 
 def _scored(batch: Any, folder: str, names: list[str]) -> Any:

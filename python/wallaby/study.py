@@ -578,6 +578,8 @@ class Best:
         """
         if hasattr(data, "mapInArrow"):
             return importlib.import_module("wallaby.spark").transform(self, data)
+        if "pyspark.sql" in sys.modules:
+            importlib.import_module("wallaby.spark").warn_of_local_times(data)
         flags = [
             f"--{name}={str(value).lower() if isinstance(value, bool) else value}"
             for name, values in options.items()

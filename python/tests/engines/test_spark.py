@@ -49,6 +49,29 @@ assert (scored["probability_up"] - alone["probability_up"]).abs().max() < 1e-6
         )
         self.environment.update(SPARK_HOME=str(home), SPARK_LOCAL_DIRS=f"{self.root}/tmp")
 
+    def test_scoring_local_times_from_to_pandas_warns(self):
+        script = self.script("""
+import warnings, wallaby
+from pyspark.sql import SparkSession
+
+spark = SparkSession.builder.master("local[1]").config("spark.sql.session.timeZone", "UTC").getOrCreate()
+table = spark.range(480).selectExpr("timestamp_seconds(id * 3600) as at", "id % 24 * 1.5d as y")
+table.write.parquet("times.parquet")
+best = wallaby.run("mlp", data="times.parquet", target="y", trials=2, epochs=3).best
+expected = best.predict("times.parquet")
+
+def scored(zone):
+    spark.conf.set("spark.sql.session.timeZone", zone)
+    rows = table.toPandas()
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        return best.predict(rows).equals(expected), any("column 'at'" in str(it.message) for it in caught)
+
+assert scored("UTC") == (True, False)
+assert scored("Asia/Tokyo") == (False, True)
+""")
+        self.assertEqual(0, script.wait(120), [it.read_text() for it in self.root.glob("*.log")])
+
     def kill_a_worker(self):
         own = (it for it in processes() if f"MARK={self.root}\0" in it[2])
         os.kill(
