@@ -21,6 +21,7 @@ const FILES: &[(&str, &str)] = embedded![
     "models.py",
     "optuna.py",
     "partitions.py",
+    "plan.py",
     "process.py",
     "programs.py",
     "progress.py",

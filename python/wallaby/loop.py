@@ -14,8 +14,9 @@ from collections.abc import Iterator
 from typing import Any, Optional, Union
 
 from . import programs
+from .plan import Plan
 from .process import Program, StudyFailed, words_of
-from .study import Plan
+from .study import Study
 
 # How often it is looked whether the study still goes on.
 _LOOK = 0.5
@@ -69,7 +70,8 @@ class Loop:
         earlier = _LOOPS.get(place + name)
         if earlier is not None:
             earlier.close()
-        self.study, arguments = plan.prepare(pathlib.Path(folder))
+        run, arguments = plan.prepare(pathlib.Path(folder))
+        self.study = Study(run)
         self._open: list[Trial] = []
         # A path of a socket must be short.
         self._place = tempfile.TemporaryDirectory(prefix="wallaby-", dir="/tmp")
