@@ -21,7 +21,7 @@ pub(crate) use shards::DataRoots;
 
 use super::api_types::{AFTER_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Voter};
 use super::transport::named_call;
-use crate::directory::keys;
+use crate::directory::{Presence, keys};
 use crate::exchange;
 use crate::journal::Call;
 use answers::Refusal;
@@ -137,13 +137,15 @@ async fn journal(
     Path((cluster, node)): Path<(String, u64)>,
 ) -> Json<JournalEntries> {
     if context.directory().cluster().map(|ours| ours.to_string()) != Some(cluster) {
-        return Json(JournalEntries { entries: None });
+        return Json(JournalEntries { entries: None, address: None });
     }
     let node = NodeId(node);
-    let told = context.directory().numbered(node).and_then(|it| it.number(keys::STORED));
+    let listing = context.directory().numbered(node);
+    let told = listing.as_ref().and_then(|it| it.number(keys::STORED));
+    let address = listing.filter(|it| it.presence != Presence::Left).map(|it| it.member.address);
     let other = context.journal().filter(|_| node != context.id());
     let stored = other.and_then(|journal| journal.stored_by(node));
-    Json(JournalEntries { entries: told.max(stored) })
+    Json(JournalEntries { entries: told.max(stored), address })
 }
 
 /// Whom a call of the journal is for.

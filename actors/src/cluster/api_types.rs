@@ -63,10 +63,12 @@ pub struct Hello {
 }
 
 /// `GET /v1/journals/CLUSTER/ID`: what is known of a node's journal of this cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalEntries {
     /// How many entries of the log it had when it was last heard of; `None` if nothing is known.
     pub entries: Option<u64>,
+    /// Where the node runs, unless it is known to be down. Older releases leave it out.
+    pub address: Option<String>,
 }
 
 /// A node that votes.

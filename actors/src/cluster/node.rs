@@ -7,6 +7,7 @@ mod links;
 mod locked_folder;
 pub(super) mod node_folder;
 pub mod refounding;
+mod rejoining;
 mod seeds;
 mod voters;
 
@@ -370,7 +371,7 @@ fn keeper(
         folder: Arc::clone(folder),
         peers: links.peers.clone(),
         directory: links.directory.clone(),
-        seeds: args.seeds.clone(),
+        known_entries: links.known_entries,
         gossip: links.gossiping.values(),
         api: links.api.clone(),
         lead: links.lead.subscribe(),

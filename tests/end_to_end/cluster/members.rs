@@ -3,6 +3,7 @@
 use super::harness::{Cluster, Layout};
 use super::reference::Plot;
 use super::waiting::{DEADLINE, await_some, holds};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use wallaby_actors::cluster::api_types::{MemberInfo, MembersInfo, NodeState, Role, StudyPhase};
@@ -174,6 +175,11 @@ fn a_node_with_a_copy_of_anothers_folder_does_not_vote_in_its_place() {
     cluster.freeze("node3");
     copy_folder(cluster.node("node3").data(), cluster.node("node4").data());
     cluster.thaw("node3");
+    // The original moves on, so the copy is also stale: it must not get as far as finding that out.
+    let plot = Plot::default();
+    cluster.submit(&plot, &[]);
+    cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
+    cluster.await_ready();
     for name in ["node4", "node3"] {
         cluster.start_with("node4", &["--name", name]);
         let end = cluster.await_end("node4");
@@ -181,7 +187,8 @@ fn a_node_with_a_copy_of_anothers_folder_does_not_vote_in_its_place() {
         let said = cluster.node("node4").log_of_this_life();
         assert!(said.contains("runs with a copy of this data folder"), "{said}");
     }
-    assert_eq!(cluster.await_voters(&["node1", "node2", "node3"]).len(), before.len());
+    let ids = |voters: &[MemberInfo]| voters.iter().map(|it| it.id).collect::<BTreeSet<_>>();
+    assert_eq!(ids(&cluster.await_voters(&["node1", "node2", "node3"])), ids(&before));
     cluster.wipe("node4");
     cluster.start("node4");
     cluster.await_ready();

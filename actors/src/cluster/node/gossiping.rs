@@ -28,6 +28,9 @@ const PROBE: Duration = Duration::from_millis(500);
 /// How long another node with this node's name may take to answer.
 const NAMESAKE: Duration = Duration::from_secs(3);
 
+/// How often it is asked.
+const NAMESAKE_ATTEMPTS: usize = 10;
+
 /// How often what costs some reading is told anew.
 const STOCKTAKING: Duration = Duration::from_secs(5);
 
@@ -209,18 +212,22 @@ impl Namesakes {
         member.values.get(keys::ID).is_some_and(|id| *id == self.id.0.to_string())
     }
 
+    /// Who runs at an address. Gossip reports a namesake once, so a timeout is retried.
+    async fn hello_at(&self, address: &str) -> Option<Hello> {
+        for _ in 0..NAMESAKE_ATTEMPTS {
+            let (method, body) = (http::Method::GET, Default::default());
+            match self.peers.request(address, method, "/v1/hello", body, NAMESAKE).await {
+                Err(LinkError::TimedOut { .. } | LinkError::Broken { .. }) => {}
+                answer => return serde_json::from_slice(&answer.ok()?.body).ok(),
+            }
+        }
+        None
+    }
+
     /// The one that came later ends, unless the other one is dead. Clocks may differ: what counts is for
     /// how long each has run.
     async fn meet(self, other: Member) {
-        let asked = self.peers.request(
-            &other.address,
-            http::Method::GET,
-            "/v1/hello",
-            Default::default(),
-            NAMESAKE,
-        );
-        let Ok(answer) = asked.await else { return };
-        let Ok(hello) = serde_json::from_slice::<Hello>(&answer.body) else { return };
+        let Some(hello) = self.hello_at(&other.address).await else { return };
         if hello.boot != other.boot {
             return;
         }

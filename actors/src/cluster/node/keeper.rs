@@ -3,11 +3,9 @@
 
 use super::gossiping::{Death, Values};
 use super::node_folder::NodeFolder;
-use super::seeds::addresses_of;
 use super::voters::{Voters, VotersArgs};
 use super::{ClusterNodeError, boot};
 use crate::cluster::api::ApiContext;
-use crate::cluster::api_types::JournalEntries;
 use crate::cluster::transport::RaftLinks;
 use crate::directory::{Directory, Listing, Presence, keys};
 use crate::history::History;
@@ -16,20 +14,13 @@ use crate::lead::Lead;
 use crate::leading::Leading;
 use crate::mail::Mail;
 use crate::supervisor::SupervisorMsg;
-use bytes::Bytes;
-use http::Method;
 use ractor::ActorRef;
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 use wallaby_core::cluster::{Belonging, ClusterId};
-use wallaby_core::ids::{Digest, NodeId};
+use wallaby_core::ids::Digest;
 use wallaby_links::peers::Peers;
-
-/// How long others may take to say how much this node had stored.
-const REMEMBER: Duration = Duration::from_secs(1);
 
 /// For how long nobody must lead before a node goes over to a cluster that continues its own.
 const SUCCESSION: Duration = Duration::from_secs(5);
@@ -45,7 +36,8 @@ pub(in crate::cluster) struct Keeper {
     pub(in crate::cluster) folder: Arc<NodeFolder>,
     pub(in crate::cluster) peers: Peers,
     pub(in crate::cluster) directory: Directory,
-    pub(in crate::cluster) seeds: Vec<String>,
+    /// How many journal entries its peers knew it to have when it started.
+    pub(in crate::cluster) known_entries: u64,
     pub(in crate::cluster) gossip: Values,
     pub(in crate::cluster) api: ApiContext,
     pub(in crate::cluster) lead: watch::Receiver<Lead>,
@@ -83,8 +75,7 @@ impl Keeper {
         cluster: ClusterId,
     ) -> Result<Journal, ClusterNodeError> {
         let me = self.folder.me();
-        let known =
-            if me.journal { self.entries_known_to_others(cluster, me.node()).await } else { 0 };
+        let known = if me.journal { self.known_entries } else { 0 };
         self.directory.belong_to(cluster);
         let transport = RaftLinks { peers: self.peers.clone(), directory: self.directory.clone() };
         let joined =
@@ -194,24 +185,5 @@ impl Keeper {
         let why =
             format!("cluster {cluster} was replaced by a recovered cluster, which this node joins");
         let _ = self.fail.send(begun.err().unwrap_or(ClusterNodeError::BeginsAgain(why))).await;
-    }
-
-    /// How many entries of the cluster's journal this node has had, as whoever answers remembers.
-    async fn entries_known_to_others(&self, cluster: ClusterId, me: NodeId) -> u64 {
-        let mut addresses: BTreeSet<String> = self.directory.present().into_iter().collect();
-        for seed in &self.seeds {
-            addresses.extend(addresses_of(seed).await);
-        }
-        let mut asking = JoinSet::new();
-        for address in addresses {
-            let (peers, path) = (self.peers.clone(), format!("/v1/journals/{cluster}/{}", me.0));
-            asking.spawn(async move {
-                let asked = peers.request(&address, Method::GET, &path, Bytes::new(), REMEMBER);
-                let answer = asked.await.ok()?;
-                serde_json::from_slice::<JournalEntries>(&answer.body).ok()?.entries
-            });
-        }
-        let answers = asking.join_all().await;
-        answers.into_iter().flatten().max().unwrap_or_default()
     }
 }

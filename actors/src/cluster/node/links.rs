@@ -2,6 +2,7 @@
 
 use super::gossiping::{Death, Gossiping};
 use super::node_folder::NodeFolder;
+use super::rejoining;
 use super::seeds::{Asker, Seeds};
 use super::{ClusterNodeArgs, ClusterNodeError, died};
 use crate::blobs::BlobStore;
@@ -51,6 +52,8 @@ pub(super) struct Links {
     pub(super) deaths: Option<mpsc::Receiver<Death>>,
     /// Whether all seeds have answered.
     pub(super) seeds: Seeds,
+    /// How many journal entries the seeds know this node to have stored.
+    pub(super) known_entries: u64,
 }
 
 impl Links {
@@ -78,6 +81,10 @@ impl Links {
         // Before gossip: the system may choose its address, and others must be told.
         let (streams, streamed) = mpsc::channel(STREAMS_MAX);
         let port = Port::bind(args.listen, identity, api::router(context.clone()), streams)?;
+        let known_entries = match me.cluster {
+            Some(cluster) => rejoining::check(&peers, &args.seeds, cluster, id, boot).await?,
+            None => 0,
+        };
         let gossip_args = gossip(args, boot, &me, port.local_addr());
         let me = gossip_args.advertise.clone();
         let asker = Asker { me: id, peers: peers.clone(), belongs, fail: fail.clone() };
@@ -119,6 +126,7 @@ impl Links {
             sessions,
             deaths: Some(deaths),
             seeds,
+            known_entries,
         };
         Ok((links, letters))
     }

@@ -1,0 +1,73 @@
+//! What a node that was in a cluster before asks its seeds, before it gossips or opens its journal.
+//!
+//! Peers send to the newest process that announces an ID. A copy of a running node's data folder must
+//! therefore be stopped before it announces itself, or it acknowledges records in the original's place.
+
+use super::ClusterNodeError;
+use super::seeds::addresses_of;
+use crate::cluster::api_types::{Hello, JournalEntries};
+use bytes::Bytes;
+use http::Method;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+use wallaby_core::cluster::ClusterId;
+use wallaby_core::ids::NodeId;
+use wallaby_links::peers::Peers;
+
+/// The timeout of each request.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long the remaining seeds are waited for, once one has answered that knows this node.
+const STRAGGLERS: Duration = Duration::from_secs(1);
+
+/// Returns how many journal entries the seeds know this node to have stored.
+///
+/// # Errors
+/// [`ClusterNodeError::Copied`] if a process other than `boot` answers under this node's ID.
+pub(super) async fn check(
+    peers: &Peers,
+    seeds: &[String],
+    cluster: ClusterId,
+    me: NodeId,
+    boot: u64,
+) -> Result<u64, ClusterNodeError> {
+    let answers = ask_seeds(peers, seeds, &format!("/v1/journals/{cluster}/{}", me.0)).await;
+    let addresses: BTreeSet<&str> = answers.iter().filter_map(|it| it.address.as_deref()).collect();
+    for address in addresses {
+        let hello: Option<Hello> = get(peers, address, "/v1/hello").await;
+        if let Some(other) = hello.filter(|it| it.id == me.0 && it.boot != boot) {
+            return Err(ClusterNodeError::Copied { name: other.name, address: address.to_owned() });
+        }
+    }
+    Ok(answers.iter().filter_map(|it| it.entries).max().unwrap_or_default())
+}
+
+/// The answers of the seeds that know this node.
+async fn ask_seeds(peers: &Peers, seeds: &[String], path: &str) -> Vec<JournalEntries> {
+    let mut addresses = BTreeSet::new();
+    for seed in seeds {
+        addresses.extend(addresses_of(seed).await);
+    }
+    let mut requests: JoinSet<Option<JournalEntries>> = JoinSet::new();
+    for address in addresses {
+        let (peers, path) = (peers.clone(), path.to_owned());
+        requests.spawn(async move { get(&peers, &address, &path).await });
+    }
+    let (start, mut answers) = (Instant::now(), Vec::new());
+    loop {
+        let deadline = start + if answers.is_empty() { TIMEOUT } else { STRAGGLERS };
+        let Ok(Some(answer)) = timeout_at(deadline, requests.join_next()).await else {
+            return answers;
+        };
+        let answer = answer.ok().flatten();
+        answers.extend(answer.filter(|it| it.entries.is_some() || it.address.is_some()));
+    }
+}
+
+async fn get<T: DeserializeOwned>(peers: &Peers, address: &str, path: &str) -> Option<T> {
+    let answer = peers.request(address, Method::GET, path, Bytes::new(), TIMEOUT).await.ok()?;
+    serde_json::from_slice(&answer.body).ok()
+}
