@@ -122,6 +122,11 @@ impl Copies {
         }
     }
 
+    /// How often in a row a copy has failed.
+    fn failures(&self, node: NodeId, blob: Digest) -> u32 {
+        self.failures.get(&(blob, node)).copied().unwrap_or_default()
+    }
+
     /// Earlier failures count no more: the blob has come anew from elsewhere, or nobody needs it.
     pub(super) fn forget_failures(&mut self, blob: &Digest) {
         let all = (*blob, NodeId(0))..=(*blob, NodeId(u64::MAX));
@@ -257,11 +262,16 @@ impl Coordinator {
         for StateToCopy { state, home, durable, only_hops } in states {
             let away = |home: &NodeId| self.hosts.get(*home).is_some_and(|it| !it.holds(&state));
             let hop = home.filter(away).map(|home| (home, Purpose::Hop));
-            let spare = || self.spare_for(&state, study).map(|node| (node, Purpose::Safety));
             let archive = self.archive.filter(|node| durable && away(node));
-            let safety = || if only_hops || archive.is_some() { None } else { spare() };
             let archived = archive.map(|node| (node, Purpose::Safety));
-            for (node, purpose) in hop.or_else(safety).into_iter().chain(archived) {
+            // Either of these is the second copy, unless it fails.
+            let is_covered = hop
+                .iter()
+                .chain(&archived)
+                .any(|(node, _)| self.copies.failures(*node, state) == 0);
+            let spare = if only_hops || is_covered { None } else { self.spare_for(&state, study) };
+            let safety = spare.map(|node| (node, Purpose::Safety));
+            for (node, purpose) in [hop, safety, archived].into_iter().flatten() {
                 self.copies.want(Wanted { node, blob: state, durable, purpose, study });
             }
         }
@@ -297,8 +307,18 @@ impl Coordinator {
             return None;
         }
         // The next one in the ring of nodes, so that each node is the spare of another one.
-        let mut ring = self.hosts.ring(first.unwrap_or(NodeId(0)));
-        ring.find(|(id, host)| stays(host) && Some(*id) != first).map(|(id, _)| id)
+        let ring = self.hosts.ring(first.unwrap_or(NodeId(0)));
+        let spares = ring.filter(|(id, host)| stays(host) && Some(*id) != first).map(|(id, _)| id);
+        // A node that could not take the copy may have a full disk, or no route to the holder.
+        let failures = |id: &NodeId| self.copies.failures(*id, *state);
+        let mut failed = Vec::new();
+        for id in spares {
+            if failures(&id) == 0 {
+                return Some(id);
+            }
+            failed.push(id);
+        }
+        failed.into_iter().min_by_key(failures)
     }
 
     /// Wants the data of a study where it should be and is not.

@@ -22,6 +22,8 @@ use std::collections::BTreeMap;
 struct Fake {
     boot: u64,
     alive: bool,
+    /// Copies to it fail.
+    is_full: bool,
     class: Option<Digest>,
     blobs: BTreeSet<Digest>,
     orders: Vec<(StudyId, crate::engine::Start)>,
@@ -162,7 +164,10 @@ impl World {
                 }
                 ClusterCommand::Copy { node, blob, sources, .. } => {
                     assert!(sources.iter().all(|id| self.nodes[id].blobs.contains(&blob)));
-                    if self.nodes[&node].alive {
+                    if self.nodes[&node].is_full {
+                        let missed = ClusterEvent::Missed { node, blob };
+                        self.coordinator.handle(Moment(self.now), missed);
+                    } else if self.nodes[&node].alive {
                         self.copies += 1;
                         self.nodes.get_mut(&node).unwrap().blobs.insert(blob);
                         let arrived = self.arrival(node, blob);

@@ -21,6 +21,26 @@ fn a_checkpoint_is_copied_as_soon_as_it_counts() {
 }
 
 #[test]
+fn a_copy_that_one_node_cannot_take_goes_to_another() {
+    for full in (1..=4).map(NodeId) {
+        let mut world = World::new(4);
+        let id = world.submit("study", 4, 4, PRIORITY);
+        world.nodes.get_mut(&full).unwrap().is_full = true;
+        while !world.ended() {
+            world.step();
+            (0..2).for_each(|_| world.wait(1_000));
+            let study = &world.catalog.study(id).unwrap().study;
+            let unfinished = study.trials.iter().filter(|_| !world.ended());
+            let newest = unfinished.filter_map(|trial| trial.newest()).map(|it| it.state);
+            for state in newest.chain(study.best().map(|(_, best)| best.state)) {
+                let holders = world.coordinator.holders(&state);
+                assert!(holders.len() >= 2, "{full} is full: {state} is on {holders:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn what_lacks_copies_is_told_until_it_has_them() {
     let mut alone = World::new(1);
     let study = alone.submit("study", 1, 2, PRIORITY);
