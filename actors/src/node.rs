@@ -60,7 +60,7 @@ pub enum NodeError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// Only another process gets rid of the threads of units that hang.
-    #[error("as many units have hung as there are slots: the study must resume in another process")]
+    #[error("more units have hung than there are slots: the study must resume in another process")]
     WornOut,
     /// Nobody answers.
     #[error(transparent)]
