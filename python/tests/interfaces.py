@@ -1,8 +1,9 @@
 """Lists the public interfaces of the installed Wallaby, one fact per line, by running it.
 
-To record a release: `python interfaces.py > ../../tests/released/interfaces-COMMIT.txt`.
+To record a release: `python interfaces.py > ../../tests/released/interfaces-VERSION.txt`.
 """
 
+import ast
 import inspect
 import json
 import pathlib
@@ -12,6 +13,7 @@ import tempfile
 import urllib.request
 
 import wallaby
+import wallaby.dynamic
 from wallaby.process import program
 
 STUDY = """
@@ -24,6 +26,7 @@ devices; show runs/data-1; trials runs/data-1; best runs/data-1; hashes runs/dat
 export runs/data-1 --format json; bench schedule --units 50"""
 REMOTE = """submit study.toml; watch data; status; status data; list; nodes; members; user list; events; show data;
 fetch data fetched"""
+INTEGRATIONS = ["ray.cluster", "spark.cluster", "lightning.WallabyCallback", "transformers.WallabyCallback"]
 FILES = ["run.json", "best/config.json", "best/test.json", "export/trials.json", "export/epochs.json"]
 
 
@@ -171,6 +174,22 @@ def signatures(name, value):
             yield f"python {name}({it.name}{'' if it.default is it.empty else f'={it.default!r}'}): {where}"
 
 
+def integrations():
+    """What the manual uses of the modules that import Ray, Spark, Lightning or Transformers, from their source."""
+    for name in INTEGRATIONS:
+        module, member = name.split(".")
+        tree = ast.parse(pathlib.Path(wallaby.__file__).with_name(f"{module}.py").read_text())
+        for node in tree.body:
+            if getattr(node, "name", None) != member:
+                continue
+            yield f"python wallaby.{name}"
+            for function in [node, *node.body]:
+                if isinstance(function, ast.FunctionDef) and function.name in (member, "__init__"):
+                    for position, it in enumerate(function.args.args):
+                        yield f"python wallaby.{name}({it.arg}): position {position}"
+                    yield from (f"python wallaby.{name}({it.arg})" for it in function.args.kwonlyargs)
+
+
 def interfaces():
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
@@ -180,6 +199,7 @@ def interfaces():
         )
         facts = {*commands(), *keys(folder), *outputs(folder), *operations(folder)}
     facts.update(*(signatures(f"wallaby.{name}", getattr(wallaby, name)) for name in wallaby.__all__))
+    facts.update(signatures("wallaby.dynamic.Trial", wallaby.dynamic.Trial), integrations())
     return {fact.strip() for fact in facts}
 
 

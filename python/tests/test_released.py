@@ -16,7 +16,7 @@ class Released(unittest.TestCase):
 
     def test_nothing_is_removed_from_a_released_interface(self):
         current, snapshots = interfaces(), sorted(TESTS.glob("released/interfaces-*.txt"))
-        self.assertGreaterEqual(len(snapshots), 2)
+        self.assertGreaterEqual(len(snapshots), 3)
         for snapshot in snapshots:
             with self.subTest(snapshot.name):
                 self.assertEqual(sorted(set(snapshot.read_text().splitlines()) - current), [])
@@ -31,8 +31,15 @@ class Released(unittest.TestCase):
 
     @unittest.skipUnless(sys.platform == "linux", "the fixture refers to /proc")
     def test_the_same_call_resumes_and_extends_a_study_of_format_2(self):
+        self.repeat_the_call_of("format-2")
+
+    @unittest.skipUnless(sys.platform == "linux", "the fixture refers to /proc")
+    def test_the_same_call_resumes_and_extends_a_study_of_release_0_3(self):
+        self.repeat_the_call_of("release-0.3")
+
+    def repeat_the_call_of(self, fixture):
         with tempfile.TemporaryDirectory() as folder:
-            subprocess.run(["tar", "-xzf", TESTS / "fixtures/format-2.tar.gz"], cwd=folder, check=True)
+            subprocess.run(["tar", "-xzf", TESTS / f"fixtures/{fixture}.tar.gz"], cwd=folder, check=True)
             (stored,) = (it.parent for it in pathlib.Path(folder).glob("called/*/run.json"))
             before = call("hashes", stored)
             for trials in ("2", "3"):

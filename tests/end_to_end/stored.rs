@@ -13,8 +13,18 @@ use std::path::Path;
 /// Every format up to the current one: a new format without a fixture fails these tests.
 const FORMATS: std::ops::RangeInclusive<u16> = 1..=wallaby_core::record::FORMAT;
 
+/// Every fixture with all kinds of runs and a cluster, and the format of its records.
+fn fixtures() -> impl Iterator<Item = (String, u16)> {
+    let of_formats = FORMATS.map(|format| (format!("format-{format}"), format));
+    of_formats.chain([("release-0.3".to_owned(), 3)])
+}
+
 fn unpack(format: impl std::fmt::Display) -> Sandbox {
-    let path = format!("tests/fixtures/format-{format}.tar.gz");
+    unpack_fixture(&format!("format-{format}"))
+}
+
+fn unpack_fixture(name: &str) -> Sandbox {
+    let path = format!("tests/fixtures/{name}.tar.gz");
     let file = File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
     let sandbox = Sandbox::new();
     tar::Archive::new(flate2::read::GzDecoder::new(file)).unpack(sandbox.path("")).unwrap();

@@ -1,15 +1,14 @@
 //! The folders of a three-node cluster, with a finished, a paused and a deleted study, and its backup.
 
-use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack};
+use super::{assert_continued, assert_whole, fixtures, json, succeed, unpack_fixture};
 use crate::cluster::launch::free_address;
-use crate::cluster::permit::Permit;
 use crate::cluster::waiting::{DEADLINE, await_some};
 use crate::process::Process;
 use crate::sandbox::Sandbox;
 
 /// Unpacks a fixture and moves its cluster to free ports.
-fn cluster(format: u16) -> Sandbox {
-    let sandbox = unpack(format);
+fn cluster(fixture: &str) -> Sandbox {
+    let sandbox = unpack_fixture(fixture);
     let config: toml::Table = sandbox.read("cluster/cluster.toml").parse().unwrap();
     let seeds = config["cluster"]["seeds"].as_array().unwrap();
     for (old, new) in seeds.iter().map(|seed| (seed.as_str().unwrap(), free_address())) {
@@ -42,6 +41,12 @@ fn assert_all_is_there(sandbox: &Sandbox, format: u16) {
     let ask = |line: &str| succeed(sandbox, &format!("{line} --cluster cluster")).out;
     assert_whole(sandbox, "finished", "finished --cluster cluster");
     assert_whole(sandbox, "paused", "paused --cluster cluster");
+    // Fixtures from release 0.3 on also have these.
+    if sandbox.path("expected/auto").exists() {
+        for name in ["auto", "dynamic", "lag"] {
+            assert_whole(sandbox, name, &format!("{name} --cluster cluster"));
+        }
+    }
     assert!(!ask("list").contains("deleted"));
     assert_eq!(json(&ask("status paused --json"))["priority"], 20);
     if format > 1 {
@@ -68,9 +73,8 @@ fn assert_all_is_there(sandbox: &Sandbox, format: u16) {
 
 #[test]
 fn a_cluster_of_every_format_starts_from_its_folders() {
-    let _permit = Permit::wait();
-    for format in FORMATS {
-        let sandbox = cluster(format);
+    for (fixture, format) in fixtures() {
+        let sandbox = cluster(&fixture);
         let _nodes = [1, 2, 3].map(|node| start(&sandbox, node, &["--rejoin"]));
         await_nodes(&sandbox, 3);
         assert_all_is_there(&sandbox, format);
@@ -80,9 +84,8 @@ fn a_cluster_of_every_format_starts_from_its_folders() {
 
 #[test]
 fn a_backup_of_every_format_is_restored() {
-    let _permit = Permit::wait();
-    for format in FORMATS.skip(1) {
-        let sandbox = cluster(format);
+    for (fixture, format) in fixtures().skip(1) {
+        let sandbox = cluster(&fixture);
         succeed(&sandbox, "restore backup.tar --config cluster/node1/node.toml --data restored");
         std::fs::remove_file(sandbox.path("cluster/cluster.id")).unwrap();
         let _node = start(&sandbox, 1, &["--data", "restored"]);
@@ -93,7 +96,7 @@ fn a_backup_of_every_format_is_restored() {
 
 #[test]
 fn a_newer_node_folder_or_backup_is_reported_as_newer_whatever_its_fields() {
-    let sandbox = cluster(2);
+    let sandbox = cluster("format-2");
     sandbox.write("cluster/node1/data/node.json", r#"{"format": 99}"#);
     start(&sandbox, 1, &[]).finish().complains("format 99").complains("newer");
     let mut backup = tar::Builder::new(Vec::new());

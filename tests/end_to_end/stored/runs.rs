@@ -1,6 +1,6 @@
 //! Run folders of every format: `NAME-1` finished, `NAME-2` was killed halfway.
 
-use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack};
+use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack, unpack_fixture};
 use crate::raw_data::python;
 use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
@@ -37,6 +37,20 @@ fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
 fn folds_ensembles_lag_rules_and_dynamic_spaces_are_read_resumed_and_extended() {
     let sandbox = unpack("3-search");
     ["auto", "dynamic", "lag"].into_iter().for_each(|study| continues(&sandbox, 3, study, 14));
+}
+
+#[test]
+fn every_run_of_release_0_3_is_read_resumed_and_extended() {
+    let sandbox = || unpack_fixture("release-0.3");
+    for study in ["network", "trees", "function"] {
+        continues(&sandbox(), 3, study, 6);
+    }
+    for study in ["auto", "dynamic", "lag"] {
+        continues(&sandbox(), 3, study, 14);
+    }
+    if python().is_some() {
+        continues(&sandbox(), 3, "class", 6);
+    }
 }
 
 #[test]
