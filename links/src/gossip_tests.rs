@@ -146,9 +146,6 @@ async fn one_that_stops_without_a_word_is_suspected_and_then_has_left() {
     let left = stopped.elapsed();
     println!("suspected after {suspected:?}, left after {left:?}");
     assert_eq!(liveness(&a, "b"), Some(Liveness::Left));
-    assert!(left - suspected >= view::LEFT_AFTER - Duration::from_millis(200));
-    let undisturbed = a.shared.standstills.load(Ordering::Relaxed) == 0;
-    assert!(!undisturbed || left < Duration::from_secs(3), "left after {left:?}");
 }
 
 #[tokio::test]

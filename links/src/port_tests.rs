@@ -1,7 +1,6 @@
 //! The port under strangers, garbage and silence, over real sockets.
 
 use std::io::ErrorKind;
-use std::time::Instant;
 
 use axum::Router;
 use axum::routing::{get, post};
@@ -145,36 +144,42 @@ async fn who_shows_no_certificate_is_refused() {
     assert!(line.contains("it has another cluster secret, or none"), "{line}");
 }
 
+/// Longer than any test: a peer that waited for a stranger's handshake to time out would never be served.
+const ENDLESS: Duration = Duration::from_secs(3_600);
+
 #[tokio::test]
 async fn silent_strangers_do_not_delay_a_peer() {
-    let node = Node::new(LIMITS);
+    let node = Node::new(Limits { handshake: ENDLESS, ..LIMITS });
     let mut silent = Vec::new();
     for _ in 0..20 {
         silent.push(TcpStream::connect(node.port.local_addr()).await.unwrap());
     }
-    let start = Instant::now();
     assert_eq!(node.hello().await.unwrap(), "hello");
-    assert!(start.elapsed() < LIMITS.handshake, "{:?}", start.elapsed());
 }
 
 #[tokio::test]
-async fn more_silent_strangers_than_handshakes_delay_no_peer_and_are_cut_off() {
+async fn more_silent_strangers_than_handshakes_delay_no_peer_and_the_oldest_are_cut_off() {
     let log = Log::default();
     let _guard = tracing::subscriber::set_default(log.clone());
-    let node = Node::new(Limits { handshakes: 2, ..LIMITS });
-    let start = Instant::now();
+    let node = Node::new(Limits { handshakes: 2, handshake: ENDLESS, ..LIMITS });
     let mut silent = Vec::new();
     for _ in 0..6 {
         silent.push(TcpStream::connect(node.port.local_addr()).await.unwrap());
     }
     assert_eq!(node.hello().await.unwrap(), "hello");
-    assert!(start.elapsed() < LIMITS.handshake, "{:?}", start.elapsed());
     let line = log.line("rejected").await;
     assert!(line.contains("there are too many handshakes, and this was the oldest"), "{line}");
-    for mut stream in silent {
-        assert_eq!(rest(&mut stream).await, "", "a silent stranger is cut off");
+    for stream in &mut silent[..4] {
+        assert_eq!(rest(stream).await, "", "a silent stranger is cut off");
     }
     assert_eq!(log.lines().len(), 1);
+}
+
+#[tokio::test]
+async fn a_silent_stranger_is_cut_off_when_its_handshake_times_out() {
+    let node = Node::new(Limits { handshake: Duration::from_millis(100), ..LIMITS });
+    let mut silent = TcpStream::connect(node.port.local_addr()).await.unwrap();
+    assert_eq!(rest(&mut silent).await, "");
 }
 
 #[tokio::test]

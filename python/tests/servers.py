@@ -1,19 +1,34 @@
 """What several tests listen with."""
 
+import atexit
 import contextlib
 import http.client
 import http.server
 import json
+import os
 import socket
 import threading
 
+# Below the ports that systems give to outgoing connections.
+PORTS = range(12_000, 31_000, 2)
+reservations = contextlib.ExitStack()
+atexit.register(reservations.close)
+
+
+def free_port():
+    """An even port, reserved by listening on the next one, as in tests/end_to_end/cluster/launch.rs."""
+    first = os.getpid() * 8 % len(PORTS)
+    for port in [*PORTS[first:], *PORTS[:first]]:
+        with contextlib.suppress(OSError):
+            reservations.enter_context(socket.create_server(("127.0.0.1", port + 1)))
+            with socket.create_server(("127.0.0.1", port)), socket.socket(type=socket.SOCK_DGRAM) as udp:
+                udp.bind(("127.0.0.1", port))
+            return port
+    raise OSError(f"no port in {PORTS} is free")
+
 
 def free_ports(count):
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
+    return [free_port() for _ in range(count)]
 
 
 @contextlib.contextmanager

@@ -94,6 +94,12 @@ class Server:
             time.sleep(0.05)
         return shown
 
+    def wait_for_units(self, study, units):
+        deadline = time.monotonic() + 120
+        while (shown := self.rest(study))["units"] < units:
+            self.assertLess(time.monotonic(), deadline, shown)
+            time.sleep(0.05)
+
 
 class Conformance(Server):
     def test_rest_and_the_command_line_give_the_same_results(self):
@@ -130,8 +136,7 @@ class Conformance(Server):
         units = self.wait(study, state="paused")["units"]
         self.rest(study + "/resume", {})
         self.wait(study, state="running")
-        while self.rest(study)["units"] == units:
-            time.sleep(0.05)
+        self.wait_for_units(study, units + 1)
         with self.assertRaises(AssertionError):
             self.rest(study + "/delete", {})
         self.rest(study + "/cancel", {})
@@ -212,8 +217,7 @@ class Local(Conformance, unittest.TestCase):
         self.addCleanup(os.kill, shown["process"], signal.SIGKILL)
         # The running process keeps the file open.
         pathlib.Path(shown["run"], "journal.redb").rename(self.folder / "moved.redb")
-        while self.rest(study)["units"] < shown["units"] + 100:
-            time.sleep(0.05)
+        self.wait_for_units(study, shown["units"] + 100)
 
     def test_a_reader_waits_for_the_journal_of_a_run_that_is_starting(self):
         run = pathlib.Path(self.wait(self.start("starting"), state="ended")["run"])

@@ -2,8 +2,8 @@
 //! the checker says from the journals, the blobs and an undisturbed run of one process whether
 //! anything was lost or done twice.
 //!
-//! What takes longer than a few seconds is ignored unless it is asked for:
-//! `cargo test --release --test end_to_end cluster:: -- --ignored --nocapture`
+//! Benchmarks, and tests that take minutes or need an idle machine, are ignored: `.ci/full slow`
+//! runs them.
 
 mod api;
 mod backups;
@@ -34,7 +34,6 @@ mod minorities;
 #[cfg(target_os = "linux")]
 mod network;
 mod node;
-pub(crate) mod permit;
 mod poison;
 mod prometheus;
 pub(crate) mod reference;

@@ -1,5 +1,5 @@
 //! The real program, driven as its users and its accidents drive it: studies run, killed, paused,
-//! damaged and resumed, one claim a test. Every wait has a deadline; nothing sleeps.
+//! damaged and resumed, one claim a test. Every wait has a deadline.
 //!
 //! Only on systems with signals; what needs more (a disk to fill) says so when it is skipped.
 

@@ -28,7 +28,7 @@ fn a_spent_wall_clock_ends_the_study_with_a_result() {
 fn an_interrupted_study_with_time_left_is_not_cut_short() {
     let sandbox = Sandbox::new();
     let expected = sandbox.undisturbed(&[]);
-    let budget = ["--set", "budget.wall_clock=60s", "--json"];
+    let budget = ["--set", "budget.wall_clock=1h", "--json"];
     let mut interrupted = sandbox.study("interrupted", &budget).faults("delay:5").start();
     interrupted.await_event("unit_committed");
     interrupted.kill();

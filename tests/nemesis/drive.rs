@@ -23,6 +23,9 @@ const OVERHEAD_MS: u64 = 20;
 /// How long a cluster may take from the start of its containers to the first unit.
 const FIRST_UNIT: Duration = Duration::from_secs(30);
 
+/// When to stop waiting for the nodes, and then for the first unit.
+const DEADLINE: Duration = Duration::from_secs(120);
+
 /// How long a study may take over the undisturbed one.
 const EXTRA: Duration = Duration::from_secs(180);
 
@@ -60,12 +63,12 @@ fn on(stand: &Arc<Stand>, plan: &Plan) -> Outcome {
         ["submit", STUDY].into_iter().chain(settings.iter().map(|s| &**s)).collect();
     // Who comes after the study holds none of its data, and has little to do.
     let nodes = (VOTERS + plan.trainers) as usize;
-    let whole = await_that(FIRST_UNIT, || alive(stand) == nodes);
-    assert!(whole, "no cluster of {nodes} within {FIRST_UNIT:?}:\n{}", stand.logs());
+    let whole = await_that(DEADLINE, || alive(stand) == nodes);
+    assert!(whole, "no cluster of {nodes} within {DEADLINE:?}:\n{}", stand.logs());
     stand.wallaby(&submit);
     let watch = Watch::start(stand, NAME);
-    let began = await_that(FIRST_UNIT, || watch.seen().commits() > 0);
-    assert!(began, "no unit within {FIRST_UNIT:?}:\n{}", stand.logs());
+    let began = await_that(DEADLINE, || watch.seen().commits() > 0);
+    assert!(began, "no unit within {DEADLINE:?}:\n{}", stand.logs());
     let origin = std::time::Instant::now();
     let (happened, missed) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
@@ -92,13 +95,13 @@ fn on(stand: &Arc<Stand>, plan: &Plan) -> Outcome {
         wrong.clear();
     }
     let standstill = standstill(&seen, &happened).saturating_sub(seen.jumped());
-    if standstill > STANDSTILL.as_millis() as u64 {
+    if plan.is_timed && standstill > STANDSTILL.as_millis() as u64 {
         wrong.push(format!("for {standstill} ms no unit counted although no fault was left"));
     }
     if !whole {
         wrong.push("not all nodes are back after a minute".to_owned());
     }
-    if first_unit > FIRST_UNIT.as_millis() as u64 {
+    if plan.is_timed && first_unit > FIRST_UNIT.as_millis() as u64 {
         wrong.push(format!("the first unit was committed {first_unit} ms after the start"));
     }
     wrong.extend(committed_in_a_minority(&seen, &happened, plan));

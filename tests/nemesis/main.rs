@@ -4,7 +4,7 @@
 //! of one undisturbed process.
 //!
 //! ```sh
-//! cargo test --release --test nemesis                          # a short selection
+//! cargo test --release --test nemesis                          # one kill
 //! cargo test --release --test nemesis -- --ignored --nocapture # everything, about an hour
 //! ```
 //! Needs a Docker engine on this machine and root, which reaches into the containers' networks;
@@ -89,6 +89,17 @@ fn seed(otherwise: u64) -> u64 {
 }
 
 #[test]
+fn killing_the_leader_and_a_trainer_changes_no_result() {
+    if !docker::present() {
+        return;
+    }
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let plan = named(plan::singles(), &["kill-leader-and-trainer"]).remove(0);
+    run(&Plan { is_timed: false, ..plan }).require();
+}
+
+#[test]
+#[ignore = "takes four minutes, on an idle machine"]
 fn a_short_selection_of_faults_leaves_no_trace() {
     let mut plans = named(plan::singles(), &["kill-leader-and-trainer", "cut"]);
     plans.extend(named(plan::pairs(), &["freeze-leader+kill-voter"]));

@@ -26,6 +26,8 @@ pub(crate) struct Plan {
     pub(crate) trials: u64,
     /// Whether its faults were drawn: some may find nobody to hit.
     pub(crate) is_random: bool,
+    /// Whether a slow start or a pause after the last fault fails it, which needs an idle machine.
+    pub(crate) is_timed: bool,
 }
 
 const fn seconds(seconds: u64) -> Duration {
@@ -49,7 +51,7 @@ impl Plan {
     pub(crate) fn undisturbed(study: Duration, trainers: u32) -> Self {
         let name = format!("undisturbed {} s on {} nodes", study.as_secs(), 3 + trainers);
         let (steps, small_disk, is_random) = (Vec::new(), false, false);
-        Self { name, steps, trainers, small_disk, study, trials: TRIALS, is_random }
+        Self { name, steps, trainers, small_disk, study, trials: TRIALS, is_random, is_timed: true }
     }
 
     /// The time that all slots have together while the study runs, in milliseconds.

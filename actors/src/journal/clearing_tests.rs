@@ -9,7 +9,7 @@ fn useless<const N: usize>(ranges: [(u64, u64); N], known_at: u64) -> Useless {
     Useless { ranges: ranges.map(|(start, end)| start..end).into(), known_at }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn what_is_removed_stays_away_and_all_else_keeps_its_number() {
     let folder = folder();
     let path = in_folder(&folder);
@@ -31,7 +31,7 @@ async fn what_is_removed_stays_away_and_all_else_keeps_its_number() {
     journal.close().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn who_follows_the_journal_begins_anew_only_if_it_missed_what_it_needs() {
     let folder = folder();
     let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
@@ -48,7 +48,7 @@ async fn who_follows_the_journal_begins_anew_only_if_it_missed_what_it_needs() {
     journal.clone().close().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_file_whose_records_come_and_go_does_not_grow() {
     let folder = folder();
     let path = in_folder(&folder);
@@ -80,7 +80,7 @@ async fn all_left(members: &Members, end: u64, left: impl Iterator<Item = u64> +
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_was_away_while_records_were_removed_has_the_same_in_the_end() {
     for behind_the_log in [false, true] {
         let members = Members::founded(3).await;
@@ -117,7 +117,7 @@ async fn a_member_that_was_away_while_records_were_removed_has_the_same_in_the_e
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_export_is_the_journal_at_one_moment() {
     let folder = folder();
     let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();

@@ -68,17 +68,17 @@ async fn brings_up_to_date(lost_percent: u64) {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_member_behind_a_cut_log_gets_the_records_that_it_lacks_and_no_others() {
     brings_up_to_date(0).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_comes_through_where_much_is_lost() {
     brings_up_to_date(20).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_new_member_starts_from_a_snapshot() {
     let members = Members::waiting(4).await;
     members.journal(NodeId(1)).found(&members.nodes[..3]).await.unwrap();

@@ -1,4 +1,7 @@
 //! Claims about a journal of several members: who leads, what is committed, what is not.
+//!
+//! Tokio's clock is paused: it stands still during disk work and computation, so no lease expires
+//! because the machine is busy.
 
 use super::journal_tests::{entry, numbered};
 use super::test_members::{Members, PATIENCE_OF_TESTS, SHORT_PATIENCE, refused, within};
@@ -44,7 +47,7 @@ async fn append(members: &Members, numbers: std::ops::Range<u64>) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_emerges_and_what_it_appends_is_on_all() {
     let members = Members::founded(3).await;
     let (leader, term) = members.leader().await;
@@ -60,7 +63,7 @@ async fn a_leader_emerges_and_what_it_appends_is_on_all() {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_journal_is_founded_once_and_several_may_try_at_the_same_moment() {
     let members = Members::waiting(3).await;
     assert!(!members.journal(ONE).is_founded());
@@ -82,7 +85,7 @@ async fn a_journal_is_founded_once_and_several_may_try_at_the_same_moment() {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn when_the_leader_dies_another_leads_within_two_seconds_and_nothing_is_lost() {
     let members = Members::founded(3).await;
     let mut pauses = Vec::new();
@@ -104,7 +107,7 @@ async fn when_the_leader_dies_another_leads_within_two_seconds_and_nothing_is_lo
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_was_cut_off_comes_back_and_deposes_nobody() {
     let members = Members::founded(3).await;
     let (leader, term) = members.leader().await;
@@ -116,6 +119,7 @@ async fn a_member_that_was_cut_off_comes_back_and_deposes_nobody() {
         let appended = members.journal(leader).append_in(term, vec![entry(number)]).await;
         assert_eq!(appended.unwrap(), Seq(number));
         number += 1;
+        tokio::time::sleep(LEASE / 10).await;
     }
     assert_eq!(members.journal(lonely).term(), term, "it stood for election");
     assert_eq!(members.journal(lonely).leadership().borrow().leader, None, "it knows better");
@@ -125,7 +129,7 @@ async fn a_member_that_was_cut_off_comes_back_and_deposes_nobody() {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_abdicates_is_replaced_although_it_is_not_silent() {
     let members = Members::founded(3).await;
     append(&members, 0..3).await;
@@ -139,7 +143,7 @@ async fn a_leader_that_abdicates_is_replaced_although_it_is_not_silent() {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn whoever_has_laid_down_the_lead_may_lead_again() {
     let members = Members::founded(3).await;
     let (first, _) = members.leader().await;
@@ -155,7 +159,7 @@ async fn whoever_has_laid_down_the_lead_may_lead_again() {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_minority_commits_nothing_and_what_it_tried_is_overwritten() {
     let members = Members::founded(3).await;
     append(&members, 0..5).await;
@@ -182,7 +186,7 @@ async fn a_minority_commits_nothing_and_what_it_tried_is_overwritten() {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_old_term_is_refused_even_where_the_same_node_leads_again() {
     let members = Members::founded(3).await;
     let (first, term) = members.leader().await;
@@ -214,7 +218,7 @@ async fn an_old_term_is_refused_even_where_the_same_node_leads_again() {
     assert!(numbered(0..4).starts_with(&entries), "{} entries", entries.len());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_hears_nobody_commits_nothing_and_one_that_loses_much_goes_on() {
     let members = Members::founded(3).await;
     append(&members, 0..3).await;
@@ -251,7 +255,7 @@ async fn a_leader_that_hears_nobody_commits_nothing_and_one_that_loses_much_goes
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn all_members_come_back_from_disk() {
     let members = Members::founded(3).await;
     append(&members, 0..10).await;
@@ -277,7 +281,7 @@ async fn all_members_come_back_from_disk() {
     assert!(alone.ends_with("it has 3 voters, expected this node alone"), "{alone}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_member_follows_first_and_then_votes_in_place_of_another() {
     let members = Members::waiting(4).await;
     let three = [ONE, TWO, THREE];
@@ -312,7 +316,7 @@ async fn a_member_follows_first_and_then_votes_in_place_of_another() {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn bytes_that_mean_nothing_are_an_error_and_harm_nobody() {
     let members = Members::founded(3).await;
     append(&members, 0..2).await;
@@ -331,7 +335,7 @@ async fn bytes_that_mean_nothing_are_an_error_and_harm_nobody() {
     members.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_followers_closes_all_the_same() {
     let members = Members::founded(3).await;
     append(&members, 0..1).await;

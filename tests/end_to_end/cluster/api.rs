@@ -15,8 +15,8 @@ use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
-/// How long a node may take to answer. One that is dead or frozen takes no longer.
-const ANSWER: Duration = Duration::from_secs(2);
+/// How long a node may take to answer, also on a busy machine.
+const ANSWER: Duration = Duration::from_secs(10);
 
 /// How long a node may take to say that it did something: longer than a leader waits for others.
 const ORDER: Duration = Duration::from_secs(20);

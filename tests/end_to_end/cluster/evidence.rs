@@ -9,7 +9,6 @@ use super::waiting::{DEADLINE, await_some};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 use wallaby::wallaby_core::ids::Digest;
 use wallaby::wallaby_core::study::Study;
@@ -23,8 +22,8 @@ const END: Duration = Duration::from_secs(120);
 /// released, stays for a minute, in case that it is needed.
 const GARBAGE_OF_A_KILL: usize = 24;
 
-/// How long copies and removals may take that are due at once.
-const TIDYING: Duration = Duration::from_secs(20);
+/// How long copies and removals may take that are due at once: less than that minute.
+const TIDYING: Duration = Duration::from_secs(45);
 
 /// What may be different from an undisturbed run.
 #[derive(Debug, Clone)]
@@ -58,12 +57,12 @@ impl Cluster {
     /// As [`Cluster::conclude`], of several studies that are all there were.
     #[track_caller]
     pub(crate) fn conclude_allowing(&mut self, plots: &[&Plot], allowed: &Allowed) -> Checked {
-        let undisturbed: BTreeMap<String, Arc<Study>> =
+        let undisturbed: BTreeMap<String, Study> =
             plots.iter().map(|plot| (plot.name.to_owned(), plot.undisturbed())).collect();
         // Only the data of an unfinished study gets new replicas, and a study may end before that.
         let gone = self.nodes().iter().filter(|node| !node.is_there()).count() + self.wiped;
         let expected = Expected {
-            undisturbed: undisturbed.iter().map(|(name, s)| (name.clone(), &**s)).collect(),
+            undisturbed: undisturbed.iter().map(|(name, s)| (name.clone(), s)).collect(),
             failing: allowed.failing.clone(),
             copies: allowed.copies.unwrap_or(self.replicas.saturating_sub(gone).max(1)),
             garbage_max: allowed.garbage_max,

@@ -7,7 +7,6 @@
 use super::api::Api;
 use super::launch::{Launch, Loopback};
 use super::node::{Node, ending};
-use super::permit::Permit;
 use super::reference::Plot;
 use super::waiting::{DEADLINE, await_some, holds};
 use crate::process::Invocation;
@@ -46,13 +45,11 @@ impl Layout {
 
     /// Written down, nothing of it started; each node on the loopback.
     pub(crate) fn set_up(&self) -> Cluster {
-        self.set_up_with(|| Box::new(Loopback::of(self.nodes)))
+        self.set_up_with(Box::new(Loopback::of(self.nodes)))
     }
 
-    /// As [`Layout::set_up`], launched in another manner, which is made when it is its turn.
-    pub(crate) fn set_up_with(&self, launch: impl FnOnce() -> Box<dyn Launch>) -> Cluster {
-        let permit = Permit::wait();
-        let launch = launch();
+    /// As [`Layout::set_up`], launched in another manner.
+    pub(crate) fn set_up_with(&self, launch: Box<dyn Launch>) -> Cluster {
         let sandbox = Sandbox::new();
         Secret::generate().write_new(&sandbox.path(SECRET)).unwrap();
         let addresses: Vec<SocketAddr> = (0..self.nodes).map(|n| launch.address(n)).collect();
@@ -71,7 +68,7 @@ impl Layout {
         let nodes = addresses.iter().zip(1..).map(node).collect();
         let api = Api::new(&sandbox.path(SECRET));
         let (voters, replicas) = (self.voters, self.replicas as usize);
-        Cluster { nodes, voters, launch, api, sandbox, replicas, wiped: 0, _permit: permit }
+        Cluster { nodes, voters, launch, api, sandbox, replicas, wiped: 0 }
     }
 
     /// With all nodes started, alive and led.
@@ -95,7 +92,7 @@ impl Layout {
 
 /// A cluster.
 pub(crate) struct Cluster {
-    // First: ended before the folder goes and the next cluster begins.
+    // First: ended before the folder goes.
     nodes: Vec<Node>,
     voters: usize,
     launch: Box<dyn Launch>,
@@ -104,7 +101,6 @@ pub(crate) struct Cluster {
     pub(crate) replicas: usize,
     /// How many disks were lost.
     pub(crate) wiped: usize,
-    _permit: Permit,
 }
 
 impl Cluster {

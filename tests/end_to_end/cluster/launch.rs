@@ -3,7 +3,6 @@
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, Ordering};
 
 /// A manner of launching nodes. Nodes are numbered from 0.
 pub(crate) trait Launch {
@@ -39,19 +38,21 @@ impl Launch for Loopback {
 /// its port free.
 const PORTS: std::ops::Range<u16> = 12_000..31_000;
 
-/// The next port to try; each is handed out once, and test processes begin at different places.
-static NEXT: AtomicU16 = AtomicU16::new(0);
-
-/// An address of the loopback that nobody listens on.
+/// A loopback address that nobody listens on, and that no other test gets while this process lives.
+///
+/// Nodes use even ports. The process reserves one by listening on the odd port after it, so it stays
+/// reserved while its node is down. `python/tests/servers.py` follows the same rule.
 pub(crate) fn free_address() -> SocketAddr {
-    let offset = (std::process::id() % 1_900) as u16 * 10;
-    let candidate = |_| {
-        let next = NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = PORTS.start + offset.wrapping_add(next) % (PORTS.end - PORTS.start);
-        SocketAddr::from((Ipv4Addr::LOCALHOST, port))
-    };
-    let free = |address: &SocketAddr| {
-        TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
-    };
-    PORTS.map(candidate).find(free).expect("some port is free")
+    let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    // Processes start at different ports, so that one is rarely reused right after a test.
+    let ports = PORTS.step_by(2);
+    let first = std::process::id() as usize * 8 % ports.len();
+    for port in ports.clone().skip(first).chain(ports) {
+        let Ok(reservation) = TcpListener::bind(address(port + 1)) else { continue };
+        if TcpListener::bind(address(port)).is_ok() && UdpSocket::bind(address(port)).is_ok() {
+            std::mem::forget(reservation);
+            return address(port);
+        }
+    }
+    panic!("no port in {PORTS:?} is free");
 }

@@ -82,14 +82,10 @@ impl Layout {
             std::io::stderr().write_all(words.as_bytes()).unwrap();
             return None;
         }
-        let mut network = None;
-        let mut cluster = self.set_up_with(|| {
-            let made = Network::new(self.nodes, link);
-            network = Some(made.clone());
-            Box::new(made)
-        });
+        let network = Network::new(self.nodes, link);
+        let mut cluster = self.set_up_with(Box::new(network.clone()));
         cluster.start_all();
-        network.map(|network| (cluster, network))
+        Some((cluster, network))
     }
 }
 

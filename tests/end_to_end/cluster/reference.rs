@@ -2,14 +2,12 @@
 
 use crate::run_record::RunRecord;
 use crate::sandbox::Sandbox;
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
 use wallaby::wallaby_core::study::Study;
 
 /// The digits example with a small budget: `trials` × `epochs` × (`partitions` + a validation)
 /// units of a few milliseconds each. How long they take is for the nodes' faults to say.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone)]
 pub(crate) struct Plot {
     /// The study's name.
     pub(crate) name: &'static str,
@@ -48,15 +46,8 @@ impl Plot {
         [format!("{}.toml", self.name)].into_iter().chain(settings.into_iter().flatten()).collect()
     }
 
-    /// The study at the end of an undisturbed run of one process. Computed once.
-    pub(crate) fn undisturbed(&self) -> Arc<Study> {
-        static KNOWN: Mutex<BTreeMap<Plot, Arc<Study>>> = Mutex::new(BTreeMap::new());
-        let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-        let study = known.entry(self.clone()).or_insert_with(|| Arc::new(self.run()));
-        Arc::clone(study)
-    }
-
-    fn run(&self) -> Study {
+    /// The study at the end of an undisturbed run of one process.
+    pub(crate) fn undisturbed(&self) -> Study {
         let sandbox = Sandbox::new();
         self.write(&sandbox);
         let arguments = self.arguments();

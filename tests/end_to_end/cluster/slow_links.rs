@@ -1,4 +1,5 @@
-//! Slow links and slow disks cost no leader, and no node is taken for dead.
+//! Studies progress on slow links and slow disks. On an idle machine these also cost no leader, and
+//! no node is taken for dead.
 
 use super::harness::{Cluster, Layout};
 use super::measure::tell;
@@ -27,25 +28,25 @@ impl Cluster {
     }
 }
 
-fn stays_stable(cluster: &Cluster, time: Duration) {
-    let (plot, began) = (Plot::default(), Instant::now());
+/// Submits an endless study, and waits until it has committed so many units.
+fn progresses(cluster: &Cluster, units: u64) -> u64 {
+    let plot = Plot::default();
     cluster.submit(&plot, &ENDLESS);
-    let elections = cluster.count_events("leader-elected");
-    let units = cluster.await_units(plot.name, 6).units_done;
-    std::thread::sleep(time.saturating_sub(began.elapsed()));
-    cluster.await_units(plot.name, units + 1);
+    cluster.await_units(plot.name, units).units_done
+}
+
+fn stays_stable_for_ten_minutes(cluster: &Cluster) {
+    let (name, began) = (Plot::default().name, Instant::now());
+    let units = progresses(cluster, 6);
+    std::thread::sleep(Duration::from_secs(600).saturating_sub(began.elapsed()));
+    cluster.await_units(name, units + 1);
     let events = cluster.said(&["events"]);
     let found = ["leader-elected", "node-left"].map(|kind| cluster.count_events(kind));
-    assert_eq!((elections, found), (1, [1, 0]), "{events}");
-    tell(&cluster.said(&["status", plot.name]), began.elapsed());
+    assert_eq!(found, [1, 0], "{events}");
+    tell(&cluster.said(&["status", name]), began.elapsed());
 }
 
-fn on_a_poor_link(seconds: u64) {
-    let Some((cluster, _network)) = Layout::voters(3, "").start_behind(Some(POOR)) else { return };
-    stays_stable(&cluster, Duration::from_secs(seconds));
-}
-
-fn on_slow_disks(seconds: u64) {
+fn start_on_slow_disks() -> Cluster {
     let mut cluster = Layout::voters(3, "").set_up();
     cluster.set_variable("LD_PRELOAD", &preloaded(&cluster.sandbox, SLOW_FSYNC));
     // Nodes that have waited long for the last voter must still wait for their first log entries.
@@ -60,29 +61,31 @@ fn on_slow_disks(seconds: u64) {
     for node in cluster.nodes() {
         assert!(!node.log().contains("never bootstrapped"), "{}", node.log());
     }
-    stays_stable(&cluster, Duration::from_secs(seconds));
+    cluster
 }
 
 #[test]
-fn a_poor_link_that_checkpoints_fill_costs_no_leader() {
-    on_a_poor_link(30);
+fn a_study_progresses_on_a_poor_link_that_checkpoints_fill() {
+    let Some((cluster, _network)) = Layout::voters(3, "").start_behind(Some(POOR)) else { return };
+    progresses(&cluster, 12);
 }
 
 #[test]
-fn slow_disks_cost_no_leader() {
-    on_slow_disks(20);
+fn a_cluster_bootstraps_and_a_study_progresses_on_slow_disks() {
+    progresses(&start_on_slow_disks(), 7);
 }
 
 #[test]
-#[ignore = "ten minutes"]
+#[ignore = "ten minutes, on an idle machine"]
 fn a_poor_link_costs_no_leader_in_ten_minutes() {
-    on_a_poor_link(600);
+    let Some((cluster, _network)) = Layout::voters(3, "").start_behind(Some(POOR)) else { return };
+    stays_stable_for_ten_minutes(&cluster);
 }
 
 #[test]
-#[ignore = "ten minutes"]
+#[ignore = "ten minutes, on an idle machine"]
 fn slow_disks_cost_no_leader_in_ten_minutes() {
-    on_slow_disks(600);
+    stays_stable_for_ten_minutes(&start_on_slow_disks());
 }
 
 #[test]

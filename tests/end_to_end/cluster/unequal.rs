@@ -152,7 +152,7 @@ fn the_leaders_cpu_does_not_choose_who_works() {
         return std::io::stderr().write_all(skipped.as_bytes()).unwrap();
     }
     let layout = Layout { nodes: 3, ..Layout::voters(1, "") };
-    let cluster = for_programs(layout.set_up_with(|| Box::new(Emulated(Loopback::of(3)))));
+    let cluster = for_programs(layout.set_up_with(Box::new(Emulated(Loopback::of(3)))));
     let all_start =
         "echo >> $SHARED/started; until [ $(wc -l < $SHARED/started) -ge 3 ]; do sleep 0.1; done";
     cluster.submit_script(3, all_start);
