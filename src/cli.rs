@@ -53,6 +53,7 @@ use crate::api::responses::Ack;
 use crate::error::Code;
 use crate::service::job;
 use crate::system::stderr::report;
+use crate::system::version;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use run_path::{RunPath, connect};
 use std::io::ErrorKind;
@@ -72,7 +73,8 @@ fn exit_codes() -> String {
 
 /// Fault-tolerant hyperparameter optimisation, on one machine or a cluster.
 #[derive(Debug, Parser)]
-#[command(name = "wallaby", version, after_help = exit_codes(), max_term_width = 100)]
+#[command(name = "wallaby", after_help = exit_codes(), max_term_width = 100)]
+#[command(version = version::describe(version::VERSION, Some(version::COMMIT)))]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -12,5 +12,6 @@ pub mod node;
 pub mod post;
 pub mod sessions;
 mod transport;
+pub mod upgrade;
 
 pub use identity::IdentityError;

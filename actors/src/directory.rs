@@ -29,6 +29,7 @@ pub(crate) mod keys {
     pub(crate) const PID: &str = "pid";
     pub(crate) const SLOTS: &str = "slots";
     pub(crate) const VERSION: &str = "version";
+    pub(crate) const COMMIT: &str = "commit";
     /// The oldest and the newest protocol version that the node speaks.
     pub(crate) const PROTOCOL: &str = "protocol";
     pub(crate) const PROTOCOL_NEWEST: &str = "protocol_newest";
@@ -231,6 +232,19 @@ impl Directory {
         let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
         let known = listings.values().filter(|it| !it.is_forgotten() && self.is_ours(it));
         known.map(|listing| agreed_with(Some(listing))).fold(Protocols::own().newest, u32::min)
+    }
+
+    /// The nodes that keep [`Self::common_protocol`] below this build's, with the newest of each.
+    pub(crate) fn outdated(&self) -> BTreeMap<String, u32> {
+        let mut outdated = BTreeMap::new();
+        for listing in self.all() {
+            let announced = protocols_of(&listing.member);
+            let newest = announced.map_or(Protocols::SUPPORTED.oldest, |range| range.newest);
+            if newest < Protocols::SUPPORTED.newest {
+                outdated.insert(listing.member.name, newest);
+            }
+        }
+        outdated
     }
 
     /// The format of new journal records: any node may come to replicate them.

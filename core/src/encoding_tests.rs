@@ -7,7 +7,7 @@ use crate::value::Value;
 use proptest::prelude::*;
 use std::fmt::Debug;
 
-/// Every variant of format 2 as 304e11b wrote it: type, hexadecimal bytes, and its `Debug` output.
+/// Every variant of format 2 as release 0.2 wrote it: type, hexadecimal bytes, and its `Debug` output.
 const SAMPLES: &str = include_str!("encoding/format2_samples.txt");
 
 fn check_sample<T: Versioned + Debug>(bytes: &[u8], released: &str) {

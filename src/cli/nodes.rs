@@ -6,6 +6,7 @@ use crate::error::Code;
 use crate::format::json;
 use crate::format::table::aligned;
 use crate::format::text::bytes_text;
+use crate::system::version;
 use clap::Args;
 use wallaby_actors::cluster::api_types::{NodeInfo, Role};
 use wallaby_train::Registry;
@@ -63,7 +64,7 @@ fn table(nodes: &[NodeInfo]) -> String {
             node.api.clone(),
             node.pid.to_string(),
             node.numerics.chars().take(8).collect(),
-            node.version.clone(),
+            version::describe(&node.version, node.commit.as_deref()),
             node.gpus.map_or("-".to_owned(), |gpus| gpus.to_string()),
             node.programs.clone().unwrap_or_else(|| "-".to_owned()),
         ]

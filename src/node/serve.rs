@@ -9,6 +9,7 @@ use crate::run::launch::Site;
 use crate::run::recorded::facts_of;
 use crate::system::anew;
 use crate::system::signals::Signals;
+use crate::system::version;
 use crate::web::{Pages, Served};
 use rustix::process::geteuid;
 use std::io::ErrorKind;
@@ -195,7 +196,8 @@ fn node_args(
         numerics,
         device,
         secret,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: version::VERSION.to_owned(),
+        commit: version::COMMIT.to_owned(),
         make_bench: bench_maker(site, registry.clone(), programs),
         data_roots: config.data_roots.clone(),
         capacity,

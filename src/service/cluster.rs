@@ -18,6 +18,14 @@ use wallaby_train::exported;
 /// How long a deletion waits for the programs of a cancelled study to exit.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Rejects `feature`, naming the outdated nodes, unless every node speaks `protocol`.
+pub(super) fn require_protocol(client: &Client, feature: &str, protocol: u32) -> Result<(), Error> {
+    match block_on(client.missing_upgrade(feature, protocol))? {
+        Some(why) => Err(Error::Usage(why)),
+        None => Ok(()),
+    }
+}
+
 pub(super) struct ClusterStudy {
     pub(super) client: Arc<Client>,
     pub(super) name: String,
@@ -101,14 +109,13 @@ impl StudyHandle for ClusterStudy {
                     && block_on(client.study(name))?.wanted == WantedPhase::Cancelled;
                 if is_done { Ok(()) } else { Err(error) }
             }),
-            // An earlier node would accept the budget and ignore its lag.
-            Change::Budget(budget, _)
-                if budget.lag.is_some() && block_on(client.protocol())? < 3 =>
-            {
-                let why = "--lag needs this release on every node: finish the upgrade, or remove the old members";
-                return Err(Error::Usage(why.to_owned()));
+            Change::Budget(budget, key) => {
+                // An earlier node would accept the budget and ignore its lag.
+                if budget.lag.is_some() {
+                    require_protocol(client, "--lag", 3)?;
+                }
+                block_on(client.extend(name, &budget, key))
             }
-            Change::Budget(budget, key) => block_on(client.extend(name, &budget, key)),
             Change::Enqueue(config, key) => block_on(client.enqueue(name, &config, key)),
             Change::Retry(trials) => block_on(client.retry(name, &trials)),
         }?;

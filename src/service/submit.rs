@@ -1,5 +1,6 @@
 //! Submits a study file to a cluster, after checking that its nodes can run it.
 
+use super::cluster::require_protocol;
 use super::eligibility::{check_nodes, idle_slots, live_slots};
 use super::{Service, Submission, Upload};
 use crate::api::responses::Submitted;
@@ -66,12 +67,8 @@ impl Service {
         let is_population = matches!(file.search.policy, PolicyKind::Population { .. });
         let is_new_kind =
             file.program.as_ref().is_some_and(|it| is_population || !it.spec.keeps_slots);
-        if is_new_kind && stored.is_empty() && block_on(client.protocol())? < 3 {
-            let why =
-                "a class, a worker or a population of functions needs this release on every node";
-            return Err(Error::Usage(format!(
-                "{why}: finish the upgrade, or remove the old members"
-            )));
+        if is_new_kind && stored.is_empty() {
+            require_protocol(client, "a class, a worker or a population of functions", 3)?;
         }
         let find_shards = |file: &StudyFile| self.find_shards(file, !stored.is_empty());
         let understood = self.analyse(file, options.data_of.as_deref(), tell, &find_shards)?;
@@ -79,14 +76,11 @@ impl Service {
         let is_nested = spec.models.0.iter().any(|model| model.contains_key(NESTED));
         let is_renamed = spec.search.space.domains.keys().any(|name| own_name(name) != name);
         let is_new = has_folds || spec.average.is_some() || spec.search.prunes_by_front.is_some();
-        if (is_new || is_nested || is_renamed || understood.file.is_dynamic())
-            && stored.is_empty()
-            && block_on(client.protocol())? < 3
+        if (is_new || is_nested || is_renamed || understood.file.is_dynamic()) && stored.is_empty()
         {
-            let why = "folds, ensembles, pruning by several objectives, and nested or dynamic spaces need this release on every node";
-            return Err(Error::Usage(format!(
-                "{why}: finish the upgrade, or remove the old members"
-            )));
+            let feature = "a study with folds, an ensemble, pruning by several objectives, or a \
+                           nested or dynamic space";
+            require_protocol(client, feature, 3)?;
         }
         // A log of this very command would differ each time.
         let private =
@@ -110,10 +104,11 @@ impl Service {
         }
         let (search, slots) = (&mut prepared.creation.spec.search, live_slots(&nodes));
         search.fit_lag(slots);
-        if search.adaptation.is_some() && stored.is_empty() && block_on(client.protocol())? < 3 {
-            self.warn(
-                "until every node is upgraded, new studies get a fixed lag and the earlier sampler",
-            );
+        if search.adaptation.is_some()
+            && stored.is_empty()
+            && let Some(why) = block_on(client.missing_upgrade("the default lag rule", 3))?
+        {
+            self.warn(&format!("{why}; this study gets a fixed lag and the earlier sampler"));
             search.adaptation = None;
         }
         let then = stored.first().and_then(|entry| match &entry.record {

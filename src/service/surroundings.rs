@@ -68,6 +68,7 @@ mod tests {
             state: NodeState::Alive,
             boot: 1,
             version: String::new(),
+            commit: None,
             partitions: 0,
             running: 0,
             numerics: String::new(),

@@ -118,6 +118,7 @@ async fn hello(State(context): State<ApiContext>) -> Json<Hello> {
     let voter = |id: NodeId| Voter { id: id.0, name: context.name_of(id) };
     Json(Hello {
         protocol: context.directory().common_protocol(),
+        outdated: context.directory().outdated(),
         version: context.version().to_owned(),
         name: context.name().to_owned(),
         id: context.id().0,

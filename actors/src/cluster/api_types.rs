@@ -9,6 +9,7 @@ pub use events::EventInfo;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use wallaby_core::cluster::label::Label;
 use wallaby_core::cluster::{Cause, Wanted};
@@ -42,7 +43,10 @@ pub struct ErrorBody {
 pub struct Hello {
     /// The newest protocol version that it and all nodes that it knows speak.
     pub protocol: u32,
-    /// Its build.
+    /// The nodes that lack its newest protocol, with their own newest. Left out before 0.4.
+    #[serde(default)]
+    pub outdated: BTreeMap<String, u32>,
+    /// Its version.
     pub version: String,
     /// Its name.
     pub name: String,
@@ -208,8 +212,11 @@ pub struct NodeInfo {
     pub state: NodeState,
     /// Its life: nanoseconds since the epoch at its start.
     pub boot: u64,
-    /// Its build.
+    /// Its version. Releases before 0.4 all report 0.1.0.
     pub version: String,
+    /// The commit that it was built from; `None` if it, or the node that answers, is older than 0.4.
+    #[serde(default)]
+    pub commit: Option<String>,
     /// How many partitions it holds, of all studies.
     pub partitions: u64,
     /// How many units it runs.

@@ -93,6 +93,8 @@ pub struct ClusterNodeArgs {
     pub metrics: Option<std::net::SocketAddr>,
     /// The program's version.
     pub version: String,
+    /// The commit that the program was built from.
+    pub commit: String,
     /// Makes what the units of a study work with.
     pub make_bench: Arc<MakeBench>,
     /// The folders and S3 prefixes whose shards studies may use.
@@ -176,7 +178,7 @@ pub enum ClusterNodeError {
         path: PathBuf,
     },
     /// Only another process gets rid of the threads of units that hang.
-    #[error("as many units have hung as there are slots: the node must restart")]
+    #[error("more units have hung than there are slots: the node must restart")]
     WornOut,
     /// Part of the node died.
     #[error("the node cannot continue: {0}")]

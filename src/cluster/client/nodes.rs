@@ -6,6 +6,10 @@ use http::Method;
 use wallaby_actors::cluster::api_types::{
     Hello, MembersInfo, NodeInfo, ShardsAnswer, ShardsRequest, VotersBody,
 };
+use wallaby_actors::cluster::upgrade::upgrade_required;
+
+/// What releases 0.1 to 0.3 report as their version.
+const UNNUMBERED_VERSION: &str = "0.1.0";
 
 impl Client {
     /// All nodes that the cluster knows. Their addresses are tried from now on, too.
@@ -21,6 +25,29 @@ impl Client {
     /// The newest protocol that all nodes speak.
     pub(crate) async fn protocol(&self) -> Result<u32, ClusterError> {
         self.get("/v1/hello").await.map(|hello: Hello| hello.protocol)
+    }
+
+    /// Why `feature` cannot be used yet, if some node lacks `protocol`.
+    pub(crate) async fn missing_upgrade(
+        &self,
+        feature: &str,
+        protocol: u32,
+    ) -> Result<Option<String>, ClusterError> {
+        let hello: Hello = self.get("/v1/hello").await?;
+        if hello.protocol >= protocol {
+            return Ok(None);
+        }
+        let mut outdated = hello.outdated;
+        if outdated.is_empty() {
+            // The node that answered is older than 0.4, and does not say which nodes are behind.
+            // Releases before 0.4 share one version number, so all such nodes are named.
+            for node in self.nodes().await? {
+                if node.version == UNNUMBERED_VERSION {
+                    outdated.insert(node.name, hello.protocol);
+                }
+            }
+        }
+        Ok(Some(upgrade_required(feature, protocol, &outdated)))
     }
 
     /// The shards that a node can read, once it has registered those that are asked for.

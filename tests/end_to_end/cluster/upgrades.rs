@@ -2,6 +2,8 @@
 
 use super::harness::Layout;
 use super::reference::Plot;
+use super::waiting::DEADLINE;
+use wallaby_actors::cluster::api_types::StudyPhase;
 use wallaby_actors::journal::read_journal;
 
 const PROTOCOLS: &str = "WALLABY_PROTOCOLS";
@@ -33,4 +35,35 @@ fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
     let journal = cluster.node(&cluster.leader()).data().join("journal.redb");
     cluster.conclude(&plot);
     assert_eq!(read_journal(&journal).unwrap().0.last().unwrap().1[0], 3);
+}
+
+#[test]
+fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
+    let mut cluster = Layout::voters(3, "").set_up();
+    cluster.set_variable_of("node2", PROTOCOLS, "1-1");
+    cluster.set_variable_of("node3", PROTOCOLS, "1-2");
+    cluster.start_all();
+    let plot = Plot { trials: 2, epochs: 1, ..Plot::default() };
+    cluster.submit(&plot, &[]);
+    cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
+    let rejects = |line: &str, nodes: &str| {
+        let finished = cluster.wallaby(&line.split(' ').collect::<Vec<_>>()).finish();
+        assert_ne!(finished.code(), Some(0), "{line}");
+        finished.complains(&format!("needs Wallaby 0.3 or later on every node: upgrade {nodes}\n"));
+    };
+    rejects("extend digits --trials +1 --lag 4", "node2, node3");
+    rejects("submit study.toml --set data.folds=3 --set data.partitions=3", "node2, node3");
+    // Protocol 2 is enough for this one.
+    rejects("submit study.toml --set objective.keep=2", "node2");
+}
+
+#[test]
+fn nodes_show_the_version_and_commit_of_their_binary() {
+    let cluster = Layout::voters(1, "").start();
+    let printed = cluster.said(&["--version"]);
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("WALLABY_BUILD_COMMIT"));
+    assert_eq!(printed, format!("wallaby {version} ({commit})\n"));
+    assert!(cluster.said(&["nodes"]).contains(&format!(" {version} ({commit}) ")));
+    let node = cluster.state_seen_by("node1", "node1").unwrap();
+    assert_eq!((node.version.as_str(), node.commit.as_deref()), (version, Some(commit)));
 }

@@ -74,6 +74,7 @@ fn info(listing: &Listing, leader: Option<NodeId>) -> NodeInfo {
         state: state_of(listing),
         boot: listing.member.boot,
         version: text(keys::VERSION),
+        commit: listing.value(keys::COMMIT).map(str::to_owned),
         partitions: listing.number(keys::PARTITIONS).unwrap_or_default(),
         // What a node said last counts as long as it is there.
         running: match listing.presence {

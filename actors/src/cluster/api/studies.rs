@@ -9,6 +9,7 @@ use super::answers::Refusal;
 use super::asker::Asker;
 use super::context::ApiContext;
 use crate::cluster::api_types::ExcludedNode;
+use crate::cluster::upgrade::upgrade_required;
 use crate::exchange::STAMP;
 use crate::history::History;
 use crate::scheduler::{Found, Lacking, Question, Submitted};
@@ -390,9 +391,7 @@ fn require_format_3(context: &ApiContext, feature: &str) -> Result<(), Refusal> 
     if context.directory().record_format() >= Format::V3 {
         return Ok(());
     }
-    let error = format!(
-        "{feature} needs this release on every node: finish the upgrade, or remove the old members"
-    );
+    let error = upgrade_required(feature, 2, &context.directory().outdated());
     Err(Refusal::new(StatusCode::CONFLICT, error))
 }
 

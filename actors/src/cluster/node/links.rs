@@ -144,6 +144,7 @@ fn gossip(
         (keys::PID.to_owned(), std::process::id().to_string()),
         (keys::SLOTS.to_owned(), args.slots.to_string()),
         (keys::VERSION.to_owned(), args.version.clone()),
+        (keys::COMMIT.to_owned(), args.commit.clone()),
         (keys::NUMERICS.to_owned(), args.numerics.to_string()),
         (keys::DEVICE.to_owned(), args.device.clone()),
         (keys::VOTERS.to_owned(), args.voters.to_string()),
