@@ -74,6 +74,13 @@ pub const METRICS: [Metric; 14] = [
     error("rmse", "root mean squared error"),
 ];
 
+impl Metric {
+    /// Whether it is a metric of classification, rather than of regression.
+    pub fn is_for_classification(&self) -> bool {
+        matches!(self.of, Kind::Classes(_))
+    }
+}
+
 impl Problem {
     /// The names of the validation metrics that a model of this problem reports, in their order.
     pub fn metrics(&self) -> Vec<&'static str> {

@@ -9,21 +9,23 @@ use wallaby_core::search::{Ask, History, sampler};
 use wallaby_core::space::Space;
 use wallaby_core::spec::SamplerKind;
 
-/// The constraints in `field`, which may speak of `names`, if these are known.
+/// The constraints in `field`, which may speak of `names`, if these are known. Errors show `example`.
 pub(super) fn check(
     field: &Field<'_>,
     names: Option<&[&str]>,
+    example: &str,
     report: &mut Report,
 ) -> Vec<Constraint> {
-    field.items().filter_map(|item| constraint(&item, names, report)).collect()
+    field.items().filter_map(|item| constraint(&item, names, example, report)).collect()
 }
 
 fn constraint(
     field: &Field<'_>,
     names: Option<&[&str]>,
+    example: &str,
     report: &mut Report,
 ) -> Option<Constraint> {
-    let text = field.text("a comparison such as \"batch_size * 4 <= width\"", report)?;
+    let text = field.text(&format!("a comparison such as {example:?}"), report)?;
     let constraint = match Constraint::parse(text) {
         Ok(constraint) => constraint,
         Err(error) => {

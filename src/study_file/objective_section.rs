@@ -3,7 +3,7 @@
 
 use super::constraints;
 use super::field::{Field, Words};
-use super::node::{Origin, Table};
+use super::node::{Content, Origin, Table};
 use super::report::Report;
 use super::section::Section;
 use wallaby_core::constraint::Constraint;
@@ -20,10 +20,13 @@ pub(super) const RANKINGS: &Words<Option<Ranking>> =
 
 const KEEP_MAX: u32 = 1000;
 
+/// Other names of `loss`, each with the task whose loss it is.
+const LOSS_ALIASES: [(&str, &str); 2] = [("log_loss", "classification"), ("mse", "regression")];
+
 /// All metrics of all tasks, and other names that people know them by.
 fn words() -> Vec<(&'static str, &'static str)> {
     let own = METRICS.iter().map(|metric| (metric.name, metric.name));
-    let mut words: Vec<_> = own.chain([("log_loss", "loss"), ("mse", "loss")]).collect();
+    let mut words: Vec<_> = own.chain(LOSS_ALIASES.map(|(alias, _)| (alias, "loss"))).collect();
     words.sort_unstable();
     words.dedup();
     words
@@ -42,6 +45,8 @@ pub struct ObjectiveSection {
     pub(crate) epoch: Option<Option<Ranking>>,
     pub(super) keep: Option<u32>,
     pub(super) average: Option<u32>,
+    /// The entry of [`LOSS_ALIASES`] by which the file names `loss`, if it uses one.
+    loss_alias: Option<(&'static str, &'static str)>,
     /// Whether the model may report metrics of its own.
     pub(super) is_open: bool,
     /// Where the metrics and the limits stand, for mistakes found after the data has been read.
@@ -69,6 +74,12 @@ impl ObjectiveSection {
         for metric in self.metrics.iter().filter(|metric| !known.contains(&metric.as_str())) {
             let (value, expected) = (Some(format!("{metric:?}")), expected.clone());
             report.add(self.origins[0], "objective.metric", value, expected, None);
+        }
+        if let Some((alias, task)) = self.loss_alias
+            && task != what
+        {
+            let value = Some(format!("{alias:?}"));
+            report.add(self.origins[0], "objective.metric", value, expected.clone(), None);
         }
         let limited = self.limits.iter().flat_map(Constraint::names);
         for metric in limited.filter(|metric| !known.contains(metric)) {
@@ -146,11 +157,18 @@ pub(super) fn check(
             false => item.word(&words(), report).map(str::to_owned),
         })
         .collect();
+    let is_written = |name: &str| {
+        let mut items = metric.iter().flat_map(|field| field.items());
+        items.any(|item| matches!(&item.node.content, Content::Text(text) if text == name))
+    };
+    let is_built_in = !is_program && !is_open;
+    let loss_alias = LOSS_ALIASES.into_iter().find(|(alias, _)| is_built_in && is_written(alias));
     let directions = direction.iter().flat_map(|field| field.items());
     let directions = directions.filter_map(|item| item.word(DIRECTIONS, report)).collect();
     let known: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
     let known = if is_program || is_open { None } else { Some(known.as_slice()) };
-    let limits = limits.map_or_else(Vec::new, |it| constraints::check(&it, known, report));
+    let limits =
+        limits.map_or_else(Vec::new, |it| constraints::check(&it, known, "loss < 1.5", report));
     let epoch = section.get("epoch").and_then(|field| field.word(RANKINGS, report));
     let keep = section.get("keep").and_then(|field| field.whole(1..=KEEP_MAX, report));
     let average = section.get("average").and_then(|field| {
@@ -159,8 +177,17 @@ pub(super) fn check(
         }
         field.whole(1..=keep.unwrap_or(KEEP_MAX / 4), report)
     });
-    let objective =
-        ObjectiveSection { metrics, directions, limits, epoch, keep, average, is_open, origins };
+    let objective = ObjectiveSection {
+        metrics,
+        directions,
+        limits,
+        epoch,
+        keep,
+        average,
+        loss_alias,
+        is_open,
+        origins,
+    };
     check_lengths(&objective, metric.as_ref(), direction.as_ref(), report);
     if is_program {
         section.require("metric", expected, report);

@@ -56,8 +56,9 @@ pub(super) fn check(
         let names = model.parameters.iter().flatten().map(|parameter| parameter.name);
         // A program has parameters that nobody has declared.
         let names = names.chain(space.domains.keys().map(String::as_str));
-        let constraints = constraints::check(&field, Some(&names.collect::<Vec<_>>()), report);
-        space.constraints = constraints;
+        let names: Vec<&str> = names.collect();
+        space.constraints =
+            constraints::check(&field, Some(&names), "batch_size * 4 <= width", report);
         constraints::check_room(&space, model, budget.epochs, &field, report);
     }
     let whole = |key, range, report: &mut Report| {

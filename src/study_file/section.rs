@@ -24,7 +24,10 @@ pub const SECTIONS: Sections = &[
     (
         "data",
         &[
-            ("path", "A file, a glob such as `data/*.csv`, a folder or a URL"),
+            (
+                "path",
+                "A file, a glob such as `data/*.csv`, a folder or a URL; required, except for a command or function",
+            ),
             ("folder", "The base of relative data paths; default: the folder of the study file"),
             (
                 "target",
@@ -176,7 +179,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "keep",
-                "How many top trials keep their best checkpoint; default: 3 for your own code, else 1",
+                "How many top trials keep their best checkpoint; default: 3 for your own code, 4 N with `average = N`, else 1",
             ),
             (
                 "average",
@@ -188,7 +191,10 @@ pub const SECTIONS: Sections = &[
         "budget",
         &[
             ("trials", "Number of trials; without it, a grid search runs every point"),
-            ("epochs", "Epochs per trial, unless it is stopped early"),
+            (
+                "epochs",
+                "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function",
+            ),
             (
                 "wall_clock",
                 "The study's wall-clock time limit, excluding interruptions; default: no limit",

@@ -16,8 +16,15 @@ use wallaby::wallaby_train::Declared;
 /// What follows this line of a page is written by a test.
 const MARK: &str = "<!-- written by a test, see tests/end_to_end/pages.rs -->\n";
 
-/// What a study file must say.
-const REQUIRED: [(&str, &str); 1] = [("data.path", "x")];
+/// Keys whose values no single error message describes.
+const VALUES: [(&str, &str); 3] = [
+    ("data.decimal", "`\".\"` or `\",\"`"),
+    ("search.first", "a list of tables of hyperparameters"),
+    ("model.family", "`auto`, or one or more of FAMILIES"),
+];
+
+/// Keys whose default depends on the rest of the file. Their meaning states it.
+const VARYING_DEFAULTS: [&str; 4] = ["data.path", "search.space", "search.lag", "budget.epochs"];
 
 /// The two parts of a page: that of its authors, and that of the tests.
 pub(crate) fn parts(page: &str) -> (String, String) {
@@ -72,13 +79,12 @@ fn help(sandbox: &Sandbox, command: &str) -> String {
 #[test]
 fn every_key_of_a_study_is_documented() {
     let registry = Registry::built_in();
-    // What programs take is their own affair.
     let mut families = registry.declared();
-    let programs = families.extract_if(.., |family| family.program.is_some()).count();
-    assert_eq!(programs, 4);
+    let programs: Vec<_> = families.extract_if(.., |family| family.program.is_some()).collect();
+    assert_eq!(programs.len(), 4);
+    let names: Vec<&str> = families.iter().map(|family| family.name).collect();
     let parse = |more: Option<String>| {
-        let required = REQUIRED.iter().map(|(key, value)| format!("{key}={value}"));
-        let given: Vec<String> = required.chain(more).collect();
+        let given: Vec<String> = ["data.path=x".to_owned()].into_iter().chain(more).collect();
         StudyFile::parse("", "study.toml", &given, &families)
     };
     let defaults: Json = serde_json::from_str(&parse(None).unwrap().canonical()).unwrap();
@@ -86,19 +92,23 @@ fn every_key_of_a_study_is_documented() {
     for (section, keys) in SECTIONS {
         for (name, meaning) in *keys {
             let key = format!("{section}.{name}");
-            // The answer to what it does not take says what it takes.
-            let refused = ["[]", "{ x = [] }"].iter().find_map(|odd| {
-                parse(Some(format!("{key}={odd}"))).err().map(|refused| refused.to_string())
+            // The error for an invalid value says what is valid.
+            let error = ["[]", "{ x = [] }"].iter().find_map(|odd| {
+                parse(Some(format!("{key}={odd}"))).err().map(|error| error.to_string())
             });
-            let refused = refused.unwrap();
-            let (_, expected) = refused.rsplit_once("expected ").unwrap();
-            let default = match REQUIRED.iter().any(|(required, _)| *required == key) {
-                true => "required".to_owned(),
-                // It follows from the rest of the file.
-                false if key == "search.sampler" => "`auto`".to_owned(),
-                false => shown(&defaults[section][name]),
+            let expected = match VALUES.iter().find(|(described, _)| *described == key) {
+                Some((_, values)) => values.replace("FAMILIES", &names.join(", ")),
+                None => error.unwrap().rsplit_once("expected ").unwrap().1.to_owned(),
+            };
+            let default = match key.as_str() {
+                "search.sampler" => "`auto`".to_owned(),
+                key if VARYING_DEFAULTS.contains(&key) => String::new(),
+                _ => shown(&defaults[section][name]),
             };
             text += &format!("| `{key}` | {expected} | {default} | {meaning} |\n");
+        }
+        if *section == "model" {
+            text += &keys_of_user_code(&programs);
         }
     }
     text += "\n## Parameters of models\n\n| Parameter | Value | Default | Families | Meaning |\n|---|---|---|---|---|\n";
@@ -118,12 +128,49 @@ fn every_key_of_a_study_is_documented() {
         let help = parameter.help.trim_end_matches('.');
         text += &format!("| `{name}` | {expected} | `{default}` | {having} | {help} |\n");
     }
-    text += "\n## Metrics\n\n| Metric | Better | Definition |\n|---|---|---|\n";
+    text += "\n## Metrics\n\n| Metric | Task | Better | Definition |\n|---|---|---|---|\n";
     for metric in METRICS {
-        let better = if metric.more_is_better { "more" } else { "less" };
-        text += &format!("| `{}` | {better} | {} |\n", metric.name, metric.about);
+        let (task, alias) = match metric.is_for_classification() {
+            true => ("classification", ", `log_loss`"),
+            false => ("regression", ", `mse`"),
+        };
+        let alias = if metric.name == "loss" { alias } else { "" };
+        let better = if metric.more_is_better { "higher" } else { "lower" };
+        text += &format!("| `{}`{alias} | {task} | {better} | {} |\n", metric.name, metric.about);
     }
     compare("study-file.md", &text);
+}
+
+/// The rows for `model.command`, `function`, `class` and `worker`, and for the keys that go with them.
+fn keys_of_user_code(programs: &[Declared]) -> String {
+    let mut rows = String::new();
+    let mut shared = BTreeMap::new();
+    for program in programs {
+        // The parameter without a name stands for the user's own hyperparameters.
+        for parameter in program.parameters.iter().filter(|parameter| !parameter.name.is_empty()) {
+            if program.program == Some(parameter.name) {
+                let (expected, help) = (parameter.accepts.expected(), parameter.help);
+                let help = help.trim_end_matches('.');
+                rows += &format!("| `model.{}` | {expected} |  | {help} |\n", parameter.name);
+            } else {
+                let entry = shared.entry(parameter.name).or_insert((parameter, Vec::new()));
+                entry.1.push(format!("`{}`", program.program.unwrap()));
+            }
+        }
+    }
+    for (name, (parameter, kinds)) in shared {
+        let default = match parameter.is_whole_trial {
+            true => "`budget.epochs`".to_owned(),
+            false => format!("`{}`", parameter.default),
+        };
+        rows += &format!(
+            "| `model.{name}` | {} | {default} | {}. For {} |\n",
+            parameter.accepts.expected(),
+            parameter.help.trim_end_matches('.'),
+            kinds.join(", "),
+        );
+    }
+    rows
 }
 
 /// The head of a table.

@@ -110,6 +110,12 @@ fn the_objective_is_settled_by_the_task() {
     assert_eq!(objective("", &numbers()), is("loss", Direction::Minimize));
     assert_eq!(objective("metric = 'r2'", &numbers()), is("r2", Direction::Maximize));
     assert_eq!(objective("metric = 'loss'", &labels()), is("loss", Direction::Minimize));
+    assert_eq!(objective("metric = 'log_loss'", &labels()), is("loss", Direction::Minimize));
+    assert_eq!(objective("metric = 'mse'", &numbers()), is("loss", Direction::Minimize));
+    for (alias, other_task) in [("mse", labels()), ("log_loss", numbers())] {
+        let error = objective(&format!("metric = '{alias}'"), &other_task).unwrap_err().to_string();
+        assert!(error.contains(&format!("objective.metric = {alias:?}: expected one")), "{error}");
+    }
     assert_eq!(objective("direction = 'minimize'", &labels()), is("accuracy", Direction::Minimize));
     assert_eq!(
         objective("metric = 'rmse'", &labels()).unwrap_err().to_string(),
