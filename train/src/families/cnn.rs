@@ -2,7 +2,7 @@
 //! halves the image, and after them a perceptron, which is given all other inputs too.
 
 use crate::families::mlp::{Perceptron, widths};
-use crate::kernels::images::{Pooling, batch_norm, channels_first, convolve, pool};
+use crate::kernels::images::{Pooling, batch_norm, convolve, flatten, pool};
 use crate::settings::Settings;
 use crate::units::augmentation::Augmentation;
 use crate::{Activation, Architecture, Batch, Initial, Mlp, Mode, Network, UnitError};
@@ -155,7 +155,7 @@ impl Network for Convolutional {
     fn forward(&self, mut batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let images = self.augmentation.take_from(&mut batch, mode);
         let images = self.blocks.iter().fold(images, |images, block| block.forward(images));
-        self.head.join(channels_first(images).flatten(1, 3), batch, mode)
+        self.head.join(flatten(images), batch, mode)
     }
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {

@@ -2,11 +2,13 @@
 
 mod batch_norm;
 mod convolution;
+mod flatten;
 mod patches;
 mod pooling;
 
 pub(crate) use batch_norm::batch_norm;
 pub(crate) use convolution::convolve;
+pub(crate) use flatten::flatten;
 pub(crate) use pooling::{Pooling, pool};
 
 use burn::tensor::Tensor;
@@ -17,6 +19,6 @@ pub(crate) fn channels_last(images: Tensor<4>) -> Tensor<4> {
 }
 
 /// To `[examples, channels, height, width]`.
-pub(crate) fn channels_first(images: Tensor<4>) -> Tensor<4> {
+fn channels_first(images: Tensor<4>) -> Tensor<4> {
     images.permute([0, 3, 1, 2])
 }
