@@ -23,6 +23,7 @@ mod logs;
 mod mail;
 pub mod memory;
 pub mod node;
+mod origins;
 pub mod pieces;
 pub mod private;
 mod scheduler;

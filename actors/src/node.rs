@@ -137,6 +137,7 @@ impl Node {
             blobs: args.blobs,
             exchange,
             workbenches,
+            data_roots: Vec::new(),
             notes,
             activity,
             lead: told_lead,

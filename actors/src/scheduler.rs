@@ -11,6 +11,7 @@ use crate::directory::Directory;
 use crate::history::History;
 use crate::journal::{Journal, JournalError, Leadership};
 use crate::mail::Mail;
+use crate::origins;
 use appender::{Appender, Appending, Batch};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::collections::BTreeSet;
@@ -109,6 +110,7 @@ impl Actor for Scheduler {
             let leader = Leader::new(catalog, term, numerics, replicas, now);
             (leader, catalog.node_name(node).unwrap_or_default().to_owned())
         });
+        leader.find_origins_with(origins::find);
         if is_archive {
             leader.archive_on(node);
         }

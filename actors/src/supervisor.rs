@@ -9,6 +9,7 @@ use crate::directory::Directory;
 use crate::exchange::{Exchange, FetchError, Fetched};
 use crate::lead::Lead;
 use crate::mail::Mail;
+use crate::origins;
 use crate::scheduler::{Scheduler, SchedulerArgs};
 use crate::trainer::{Job, Trainer, TrainerArgs, TrainerMsg};
 use crate::unit_notes::UnitNotes;
@@ -19,8 +20,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-use wallaby_core::cluster::StudyId;
 use wallaby_core::cluster::node::{About, Copied, Node, NodeCommand, NodeEvent};
+use wallaby_core::cluster::{Origin, StudyId};
 use wallaby_core::engine::{Start, Try};
 use wallaby_core::ids::{Digest, NodeId, SlotId, Term};
 use wallaby_core::unit::Failure;
@@ -57,6 +58,8 @@ pub(crate) struct SupervisorArgs {
     pub(crate) blobs: Arc<BlobStore>,
     pub(crate) exchange: Exchange,
     pub(crate) workbenches: Workbenches,
+    /// The folders and S3 prefixes that this node may read shards from.
+    pub(crate) data_roots: Vec<String>,
     /// Where trainers note what they run, and what was under way when the last process died.
     pub(crate) notes: (UnitNotes, Vec<(StudyId, Try)>),
     /// Tells others what this node does.
@@ -288,6 +291,7 @@ impl SupervisorState {
                 NodeCommand::Copy { blob, sources, durable, .. } => {
                     self.copy(myself.clone(), blob, &sources, durable);
                 }
+                NodeCommand::Download(blob, origin) => self.download(myself.clone(), blob, origin),
                 // In order: the next one may start from it.
                 NodeCommand::Remove(blob, stamp) => {
                     let blobs = &self.args.blobs;
@@ -397,6 +401,23 @@ impl SupervisorState {
             }
             let event = NodeEvent::Copied(blob, copied(&blobs, blob, outcome));
             let _ = myself.cast(SupervisorMsg::Happened(event));
+        });
+    }
+
+    fn download(&self, myself: ActorRef<SupervisorMsg>, blob: Digest, origin: Origin) {
+        let roots = self.args.data_roots.clone();
+        let blobs = Arc::clone(&self.args.blobs);
+        tokio::task::spawn_blocking(move || {
+            tracing::info!(%blob, shard = origin.name, "downloading a lost shard again");
+            let outcome = match origins::download(&origin, blob, &roots, &blobs) {
+                // Only transfers between nodes count as moved.
+                Ok(()) => copied(&blobs, blob, Ok(Fetched { bytes: 0, moved: false })),
+                Err(error) => {
+                    tracing::warn!(%blob, %error, "a lost shard could not be downloaded");
+                    Err(error.to_string())
+                }
+            };
+            let _ = myself.cast(SupervisorMsg::Happened(NodeEvent::Copied(blob, outcome)));
         });
     }
 

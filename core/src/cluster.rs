@@ -28,11 +28,11 @@ mod voters;
 pub use catalog::{Catalog, CatalogError, Listed};
 pub use cause::Cause;
 pub use coordinator::{
-    ClusterCommand, ClusterEvent, Coordinator, Purpose, Ticket, want_of_majority,
+    ClusterCommand, ClusterEvent, Coordinator, FindOrigins, Purpose, Ticket, want_of_majority,
 };
 pub use founding::{Belonging, ClusterId, Founding, Step as FoundingStep, is_given_up};
 pub use leader::{Leader, LeaderCommand, Moved};
-pub use letter::{Letter, Life, News, Order, Report};
+pub use letter::{Letter, Life, News, Order, Origin, Report};
 pub use members::{MemberOrder, Members, Named, VOTERS, is_voters};
 pub use placement::{Placement, Room, place};
 pub use reachability::{Presence, Reachability, Sight};

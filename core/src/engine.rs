@@ -40,6 +40,7 @@ pub use decisions::{Deviation, check_decisions, first_config};
 pub use event::{Event, Try};
 pub use exclusions::QUARANTINE_MILLIS;
 pub use full_nodes::FULL_MILLIS;
+pub(crate) use losses::DownloadStatus;
 pub use losses::STALL_MILLIS_MAX;
 pub use results::{KILLS_MAX, PANICS_MAX, UNUSABLE_MAX};
 pub use running::LEASE_MILLIS_MAX;
@@ -88,6 +89,7 @@ pub struct Engine {
     loaded: Loaded,
     /// Why a node could not read the shards of a step, for the message if the study pauses.
     unreadable: BTreeMap<Step, String>,
+    downloads: DownloadStatus,
     /// Attempts that were given up with their node, and that no later attempt has superseded.
     orphans: BTreeMap<TrialId, Try>,
     backups: Backups,
@@ -143,6 +145,7 @@ impl Engine {
             residents: Residents::new(&study, now),
             loaded: Loaded::default(),
             unreadable: BTreeMap::new(),
+            downloads: DownloadStatus::default(),
             timeouts: Deadlines::default(),
             study,
             term,

@@ -7,7 +7,7 @@ mod pattern;
 
 pub use arrange::Arranged;
 pub use hashes::hash;
-pub use listing::{Listing, is_allowed, list};
+pub use listing::{Listing, find_object, is_allowed, list};
 pub use pattern::{SHARDS_MAX, full_name, natural_order, unmatched};
 
 use crate::source::web_file::{Cached, S3, cache_folder};

@@ -1,5 +1,6 @@
 """Hopping on real nodes: shards in place, shards in S3, and large checkpoints."""
 
+import functools
 import importlib.util
 import os
 import pathlib
@@ -7,6 +8,7 @@ import re
 import subprocess
 import sys
 import unittest
+from typing import Callable
 
 from projects import Project, stored_bytes
 from servers import free_ports
@@ -47,12 +49,18 @@ def content(name):
     return name.encode().ljust(100 if name == "val.bin" else SHARD_BYTES)
 
 
-class Hopping(Project):
+class ShardedProject(Project):
     def setUp(self):
         super().setUp()
         self.write("model.py", MODEL)
         self.write("study.toml", STUDY.format(folder=f"{self.root}/disks/*"))
 
+    def local_states(self, *more):
+        self.wallaby("run", "study.toml", "--run", self.root / "local", *more)
+        return self.states(self.root / "local")
+
+
+class Hopping(ShardedProject):
     def start_with_shards(self, nodes, *more):
         """Each node can see only its own two shards."""
         for at in range(nodes):
@@ -63,10 +71,6 @@ class Hopping(Project):
         # Other accounts may be unable to read this virtual environment.
         python = os.path.realpath(sys.executable)
         self.start_cluster(nodes, lambda name: ["--data-roots", self.root / "disks" / name, *more], python)
-
-    def local_states(self, *more):
-        self.wallaby("run", "study.toml", "--run", self.root / "local", *more)
-        return self.states(self.root / "local")
 
     def test_shards_stay_where_they_are_and_a_changed_one_is_named(self):
         self.start_with_shards(3)
@@ -108,55 +112,122 @@ class Hopping(Project):
         self.wallaby("fetch", "s", self.root / "fetched")
         self.assertEqual(*((self.root / it / "best/model.state").read_bytes() for it in ("local", "fetched")))
 
-    def test_each_s3_object_is_fetched_once_by_a_node(self):
+
+def with_s3(test: Callable[["ShardsInS3"], None]) -> Callable[["ShardsInS3"], None]:
+    """Runs the test in a network namespace of its own, where moto's server is all that can be reached."""
+
+    @functools.wraps(test)
+    def isolated(self: "ShardsInS3") -> None:
         if not importlib.util.find_spec("moto") or os.geteuid():
             self.skipTest("needs moto, and root for a network namespace")
-        if "ISOLATED" not in os.environ:
-            inside = [
-                "sh",
-                "-c",
-                'ip link set lo up && exec "$@"',
-                "-",
-                sys.executable,
-                "-m",
-                "unittest",
-                self.id(),
-            ]
-            environment, here = {**os.environ, "ISOLATED": "1"}, pathlib.Path(__file__).parent
-            done = subprocess.run(["unshare", "--net", *inside], env=environment, cwd=here, capture_output=True)
-            return self.assertEqual(done.returncode, 0, done.stderr.decode())
+        if "ISOLATED" in os.environ:
+            self.start_s3()
+            return test(self)
+        inside = ["sh", "-c", 'ip link set lo up && exec "$@"', "-", sys.executable, "-m", "unittest", self.id()]
+        environment, here = {**os.environ, "ISOLATED": "1"}, pathlib.Path(__file__).parent
+        options = {"env": environment, "cwd": here, "capture_output": True, "timeout": 1200}
+        done = subprocess.run(["unshare", "--net", *inside], **options)
+        self.assertEqual(done.returncode, 0, done.stderr.decode())
+
+    return isolated
+
+
+class ShardsInS3(ShardedProject):
+    NAMES = [*(f"train-{at}.bin" for at in range(6)), "val.bin"]
+
+    def start_s3(self) -> None:
         import boto3
 
         (port,) = free_ports(1)
-        url, log = f"http://127.0.0.1:{port}", self.root / "s3.log"
+        url, self.s3_log = f"http://127.0.0.1:{port}", self.root / "s3.log"
         credentials = self.write("../credentials", "[default]\naws_access_key_id = a\naws_secret_access_key = b\n")
         aws = {"AWS_ENDPOINT_URL": url, "AWS_SHARED_CREDENTIALS_FILE": str(credentials)}
         os.environ.update(aws, AWS_EC2_METADATA_DISABLED="true", AWS_DEFAULT_REGION="us-east-1")
         self.environment.update(aws, AWS_EC2_METADATA_DISABLED="true")
-        with open(log, "w") as file:
+        with open(self.s3_log, "w") as file:
             command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
             server = subprocess.Popen(command, stdout=file, stderr=file)
         self.addCleanup(server.wait)
         self.addCleanup(server.kill)
-        self.wait_for(lambda: "Running on" in log.read_text())
-        s3, names = boto3.client("s3"), [*(f"train-{at}.bin" for at in range(6)), "val.bin"]
-        s3.create_bucket(Bucket="sets")
-        for name in names:
-            s3.put_object(Bucket="sets", Key=f"a b/{name}", Body=content(name))
-
+        self.wait_for(lambda: "Running on" in self.s3_log.read_text())
+        self.s3 = boto3.client("s3")
+        self.s3.create_bucket(Bucket="sets")
+        for name in self.NAMES:
+            self.put(name, content(name))
         self.write("study.toml", STUDY.format(folder="s3://sets/a b"))
-        self.start_cluster(3, lambda name: ["--data-roots", "s3://sets", "--user", 0])
+
+    def put(self, name: str, body: bytes) -> None:
+        self.s3.put_object(Bucket="sets", Key=f"a b/{name}", Body=body)
+
+    def downloads(self) -> list[str]:
+        return sorted(re.findall(r"GET /sets/a%20b/([\w.-]+)\?\S*Signature", self.s3_log.read_text()))
+
+    def start_nodes(self, may_read: tuple[str, ...] = ("n0", "n1", "n2")) -> None:
+        def flags(name: str) -> list[str]:
+            return ["--data-roots", "s3://sets" if name in may_read else "s3://other", "--user", "0"]
+
+        self.start_cluster(3, flags)
+
+    def run_and_kill_n2(self, *settings: str, before_kill: Callable[[], None] = lambda: None) -> None:
+        """The study has a third epoch to train after the kill, however fast the first two are."""
+        self.wallaby("submit", "study.toml", "--set=model.seconds=0.2", *settings)
+        self.wait_for(lambda: (it := self.json("status", "s"))["units_done"] >= 5 and not it["data_lacking"])
+        before_kill()
+        self.nodes["n2"].kill()
+        self.wait_for(lambda: self.call("extend", "s", "--epochs", 3).returncode == 0)
+
+    def assert_hashes_of_a_local_run(self) -> None:
+        self.assertEqual(self.states("s"), self.local_states("--set=budget.epochs=3"))
+
+    @with_s3
+    def test_each_s3_object_is_fetched_once_by_a_node(self):
+        self.start_nodes()
         for name in ("s", "again"):
             self.assertLess(
                 self.json("submit", "study.toml", "--name", name, "--set=data.replicas=1")["bytes"], 50_000
             )
             self.end_of(name)
-        self.assertEqual(sorted(re.findall(r"GET /sets/a%20b/([\w.-]+)\?\S*Signature", log.read_text())), names)
+        self.assertEqual(self.downloads(), self.NAMES)
         self.assertEqual([stored_bytes(self.root / it / "blobs") // SHARD_BYTES for it in self.nodes], [2, 2, 2])
         self.assertEqual(self.states("s"), self.local_states())
-        s3.put_object(Bucket="sets", Key="a b/train-1.bin", Body=content("another"))
-        s3.delete_object(Bucket="sets", Key="a b/train-4.bin")
+        self.put("train-1.bin", content("another"))
+        self.s3.delete_object(Bucket="sets", Key="a b/train-4.bin")
         self.assertIn("changed: train-1.bin; missing: train-4.bin", self.refusal("submit", "study.toml"))
+
+    @with_s3
+    def test_by_default_the_copies_of_a_killed_node_are_on_others(self) -> None:
+        self.start_nodes()
+        self.run_and_kill_n2()
+        self.wallaby("wait", "s", "--timeout", 200)
+        self.assertEqual(self.downloads(), self.NAMES)
+        self.assert_hashes_of_a_local_run()
+
+    @with_s3
+    def test_a_lost_last_copy_is_downloaded_again_by_a_node_that_may_read_it(self) -> None:
+        self.start_nodes(may_read=("n1", "n2"))
+        self.run_and_kill_n2("--set=data.replicas=1")
+        # This fails if the study pauses.
+        self.wallaby("wait", "s", "--timeout", 200)
+        self.assertEqual(self.downloads(), sorted([*self.NAMES, "train-3.bin", "train-4.bin", "train-5.bin"]))
+        self.assert_hashes_of_a_local_run()
+
+    @with_s3
+    def test_a_lost_object_that_changed_or_is_gone_pauses_the_study_until_it_is_restored(self) -> None:
+        def spoil_the_objects_of_n2() -> None:
+            self.put("train-4.bin", content("another"))
+            self.s3.delete_object(Bucket="sets", Key="a b/train-5.bin")
+
+        self.start_nodes()
+        self.run_and_kill_n2("--set=data.replicas=1", before_kill=spoil_the_objects_of_n2)
+        paused = self.wait_for(lambda: (it := self.json("status", "s"))["phase"] == "paused" and it)
+        self.assertIn("s3://sets/a b/train-4.bin has changed", paused["cause"])
+        self.assertIn("s3://sets/a b/train-5.bin no longer exists", paused["cause"])
+        # Once for the study, and at most once by each live node, however often they have retried.
+        self.assertLessEqual(self.downloads().count("train-4.bin"), 3)
+        for name in ("train-4.bin", "train-5.bin"):
+            self.put(name, content(name))
+        self.end_of("s")
+        self.assert_hashes_of_a_local_run()
 
 
 if __name__ == "__main__":

@@ -34,7 +34,13 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         capacity: None,
         device: None,
     };
-    let copy = Order::Copy { blob: digest, sources: vec![NodeId(1)], durable: true, data: false };
+    let copy = Order::Copy {
+        blob: digest,
+        sources: vec![NodeId(1)],
+        durable: true,
+        data: false,
+        origin: None,
+    };
     let holds = News::Holds { blobs: vec![(digest, Stamp(3)); 2], more: false };
     let letters = [
         Letter::Order(Term(3), Order::Report),

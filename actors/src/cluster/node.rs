@@ -441,6 +441,7 @@ async fn supervise(
         blobs: Arc::clone(blobs),
         exchange,
         workbenches: workbenches.clone(),
+        data_roots: args.data_roots.clone(),
         notes,
         activity,
         lead: links.lead.clone(),

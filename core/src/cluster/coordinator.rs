@@ -3,6 +3,7 @@
 mod causes;
 mod classes;
 mod copies;
+mod downloads;
 mod drain;
 mod events;
 mod exclusions;
@@ -20,6 +21,7 @@ mod studies;
 
 pub use causes::want_of_majority;
 pub(super) use classes::CLASS_WAIT_MILLIS;
+pub use downloads::FindOrigins;
 pub use events::{ClusterCommand, ClusterEvent, Purpose, Ticket};
 
 use super::catalog::Catalog;
@@ -35,6 +37,7 @@ use crate::space::Space;
 use crate::spec::Spec;
 use crate::study::Study;
 use copies::Copies;
+use downloads::Downloads;
 use garbage::Garbage;
 use host::Hosts;
 use led_study::LedStudy;
@@ -80,6 +83,7 @@ pub struct Coordinator {
     /// Until when studies wait for a node of their numerics class.
     class_waits: BTreeMap<StudyId, Moment>,
     copies: Copies,
+    downloads: Downloads,
     left_out: LeftOut,
     garbage: Garbage,
     decided: Vec<ClusterRecord>,
@@ -122,6 +126,7 @@ impl Coordinator {
             placements_at: None,
             class_waits: BTreeMap::new(),
             copies: Copies::default(),
+            downloads: Downloads::default(),
             left_out: LeftOut::default(),
             garbage: Garbage::default(),
             decided: Vec::new(),
@@ -165,7 +170,10 @@ impl Coordinator {
                     return;
                 }
             }
-            ClusterEvent::Missed { node, blob } => self.copies.missed(node, blob, self.now),
+            ClusterEvent::Missed { node, blob, why } => {
+                self.copies.missed(node, blob, self.now);
+                self.download_failed(node, blob, why);
+            }
             ClusterEvent::Study { study, event } => self.study_told(study, event),
             ClusterEvent::Created { creation, placement, priority } => {
                 let by = deed.as_ref().map(|(_, author)| author.user.clone());
@@ -209,6 +217,7 @@ impl Coordinator {
             self.placements_at,
             self.next_class_review(),
             self.copies.next(),
+            self.downloads.next(),
             self.left_out.next(),
             self.garbage.next(),
             self.notes.next(),

@@ -2,7 +2,7 @@
 //! are ordered. Every decision about studies and data is the [`Coordinator`]'s.
 
 use super::Catalog;
-use super::coordinator::{ClusterCommand, ClusterEvent, Coordinator, Purpose, Ticket};
+use super::coordinator::{ClusterCommand, ClusterEvent, Coordinator, FindOrigins, Purpose, Ticket};
 use super::diary::{Absence, Happening};
 use super::letter::{Letter, Life, News, Order, Report};
 use super::reachability::{Presence, Reachability, Sight};
@@ -72,6 +72,11 @@ impl Leader {
     /// See [`Coordinator::archive_on`].
     pub fn archive_on(&mut self, node: NodeId) {
         self.coordinator.archive_on(node);
+    }
+
+    /// See [`Coordinator::find_origins_with`].
+    pub fn find_origins_with(&mut self, find_origins: FindOrigins) {
+        self.coordinator.find_origins_with(find_origins);
     }
 
     /// The next command, in order.
@@ -231,7 +236,9 @@ impl Leader {
                 self.count(node, blob, moved);
                 self.handle(now, ClusterEvent::Arrived { node, blob, stamp });
             }
-            News::Missed { blob, .. } => self.handle(now, ClusterEvent::Missed { node, blob }),
+            News::Missed { blob, why } => {
+                self.handle(now, ClusterEvent::Missed { node, blob, why })
+            }
             News::SlotLost(slot) => {
                 if slot.node == node {
                     self.handle(now, ClusterEvent::SlotLost(slot));
@@ -275,7 +282,17 @@ impl Leader {
                 ClusterCommand::Copy { node, blob, sources, durable, purpose, study } => {
                     self.purposes.insert((node, blob), (study, purpose));
                     let data = purpose == Purpose::Data;
-                    self.order(node, Order::Copy { blob, sources, durable, data });
+                    self.order(node, Order::Copy { blob, sources, durable, data, origin: None });
+                }
+                ClusterCommand::Download { node, blob, origin } => {
+                    let order = Order::Copy {
+                        blob,
+                        sources: Vec::new(),
+                        durable: true,
+                        data: true,
+                        origin: Some(origin),
+                    };
+                    self.order(node, order);
                 }
                 ClusterCommand::Ask { node } => self.order(node, Order::Report),
                 ClusterCommand::Release { node, blob, stamp } => {

@@ -93,6 +93,11 @@ pub enum Order {
         /// Whether it is data, not a checkpoint.
         #[n(3)]
         data: bool,
+        /// Download it from here; `sources` is then empty. A node that does not know this field
+        /// responds with [`News::Missed`], and the leader tries another node.
+        #[n(4)]
+        #[serde(skip)]
+        origin: Option<Origin>,
     },
     /// Remove a blob, unless it has come anew since it had this stamp.
     #[n(4)]
@@ -103,6 +108,17 @@ pub enum Order {
     /// Others have all that you had: leave.
     #[n(6)]
     Leave,
+}
+
+/// The S3 object that a shard was downloaded from.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Origin {
+    /// The study's pattern that matches it, such as `s3://bucket/train-*`.
+    #[n(0)]
+    pub pattern: String,
+    /// The shard's name among the matches of that pattern.
+    #[n(1)]
+    pub name: String,
 }
 
 /// What a node tells a leader.
@@ -231,6 +247,7 @@ mod tests {
             sources: vec![NodeId(1), NodeId(7)],
             durable: true,
             data: false,
+            origin: Some(Origin { pattern: "s3://sets/*".to_owned(), name: "x".to_owned() }),
         };
         let letter = Letter::Order(Term(3), copy);
         let bytes = letter.encode();

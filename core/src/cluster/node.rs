@@ -7,14 +7,14 @@
 
 mod slot;
 
-use super::letter::{Letter, Life, News, Order, Report};
+use super::letter::{Letter, Life, News, Order, Origin, Report};
 use super::record::StudyId;
 use crate::engine::{Event, Start, Try};
 use crate::ids::{Digest, Moment, NodeId, SlotId, Stamp, Term};
 use crate::resources::Capacity;
 use crate::unit::Failure;
 use slot::{Finished, Next, Slot};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What a node is from the start of its process to its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,6 +105,8 @@ pub enum NodeCommand {
         /// Whether it is data, not a checkpoint.
         data: bool,
     },
+    /// Download a shard and verify its hash. The result is [`NodeEvent::Copied`].
+    Download(Digest, Origin),
     /// Remove a blob, unless it has come anew since it had this stamp.
     Remove(Digest, Stamp),
     /// List the blobs of this node.
@@ -126,6 +128,8 @@ pub struct Node {
     full: bool,
     /// Units that were under way when the last process died: told to every leader.
     died_with: Vec<(StudyId, Try)>,
+    /// The leader repeats its order while a long download runs.
+    downloading: BTreeSet<Digest>,
     commands: VecDeque<NodeCommand>,
 }
 
@@ -134,7 +138,16 @@ impl Node {
     pub fn new(about: About, died_with: Vec<(StudyId, Try)>) -> Self {
         let slots = vec![Slot::default(); about.slots as usize];
         let (leader, draining, full) = (None, false, false);
-        Self { about, leader, slots, draining, full, died_with, commands: VecDeque::new() }
+        Self {
+            about,
+            leader,
+            slots,
+            draining,
+            full,
+            died_with,
+            downloading: BTreeSet::new(),
+            commands: VecDeque::new(),
+        }
     }
 
     /// Takes in an event. `now` never runs backwards.
@@ -156,10 +169,13 @@ impl Node {
                     self.tell(News::SlotLost(id));
                 }
             }
-            NodeEvent::Copied(blob, outcome) => self.tell(match outcome {
-                Ok(Copied { stamp, moved }) => News::Arrived { blob, stamp, moved },
-                Err(why) => News::Missed { blob, why },
-            }),
+            NodeEvent::Copied(blob, outcome) => {
+                self.downloading.remove(&blob);
+                self.tell(match outcome {
+                    Ok(Copied { stamp, moved }) => News::Arrived { blob, stamp, moved },
+                    Err(why) => News::Missed { blob, why },
+                });
+            }
             NodeEvent::Listed(term, blobs, room) => self.report(term, blobs, room),
             NodeEvent::DrainRequested => {
                 self.draining = true;
@@ -205,7 +221,12 @@ impl Node {
                 }
             }
             Order::Stop(study, attempt) => self.stop(now, study, attempt),
-            Order::Copy { blob, sources, durable, data } => {
+            Order::Copy { blob, origin: Some(origin), .. } => {
+                if self.downloading.insert(blob) {
+                    self.commands.push_back(NodeCommand::Download(blob, origin));
+                }
+            }
+            Order::Copy { blob, sources, durable, data, origin: None } => {
                 self.commands.push_back(NodeCommand::Copy { blob, sources, durable, data });
             }
             Order::Release(blob, stamp) => {

@@ -206,3 +206,18 @@ fn a_result_whose_state_was_removed_is_told_without_it() {
     assert_eq!(removed, [NodeCommand::Remove(state, Stamp(8))]);
     assert_eq!(script.beat(1, 0), [script.told(finished(unit(1)), None)]);
 }
+
+#[test]
+fn a_repeated_order_starts_no_second_download() {
+    let mut script = Script::new();
+    let blob = Digest([1; 32]);
+    let origin = Origin { pattern: "s3://sets/*".to_owned(), name: "a".to_owned() };
+    let download = [NodeCommand::Download(blob, origin.clone())];
+    let order =
+        Order::Copy { blob, sources: Vec::new(), durable: true, data: true, origin: Some(origin) };
+    assert_eq!(script.order(5, order.clone()), download);
+    assert_eq!(script.order(5, order.clone()), []);
+    let missed = script.news(News::Missed { blob, why: "gone".to_owned() });
+    assert_eq!(script.tell(NodeEvent::Copied(blob, Err("gone".to_owned()))), [missed]);
+    assert_eq!(script.order(5, order), download);
+}

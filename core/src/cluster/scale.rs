@@ -162,7 +162,7 @@ impl World {
                     let arrived = self.store(node, blob);
                     self.plan(self.copy_millis, Happening::Told(arrived));
                 }
-                ClusterCommand::Stop { .. } => {}
+                ClusterCommand::Stop { .. } | ClusterCommand::Download { .. } => {}
                 ClusterCommand::Ask { node } => {
                     let report = self.report(node);
                     self.plan(1, Happening::Told(report));

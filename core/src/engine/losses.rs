@@ -12,7 +12,24 @@ use std::collections::BTreeSet;
 /// study pauses. For so long a trial also waits for a node that has its checkpoint.
 pub const STALL_MILLIS_MAX: u64 = 5_000;
 
+/// The state of the downloads that replace a study's lost shards.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct DownloadStatus {
+    /// A download may still succeed, so the study waits instead of pausing.
+    pub(crate) is_pending: bool,
+    /// A message for each shard that no node could download.
+    pub(crate) failures: Vec<String>,
+}
+
 impl Engine {
+    pub(crate) fn set_download_status(&mut self, status: DownloadStatus, now: Moment) {
+        // The last shard has just arrived, and its partition may still have to be placed.
+        if self.downloads.is_pending && !status.is_pending && self.stalled.is_some() {
+            self.stalled = Some(now);
+        }
+        self.downloads = status;
+    }
+
     /// Takes units from trainers that have been silent for too long.
     pub(super) fn end_leases(&mut self) {
         while let Some(slot) = self.running.pop_silent(self.now) {
@@ -132,7 +149,8 @@ impl Engine {
         let since = *self.stalled.get_or_insert(self.now);
         if self.now.millis_since(since) >= STALL_MILLIS_MAX {
             self.stalled = Some(self.now);
-            if let Some(cause) = self.lost_data().or_else(|| self.full_somewhere()) {
+            let lost_data = if self.downloads.is_pending { None } else { self.lost_data() };
+            if let Some(cause) = lost_data.or_else(|| self.full_somewhere()) {
                 self.record(Record::StudyPaused { cause });
             }
         }
@@ -164,6 +182,7 @@ impl Engine {
         let manifest = &self.study.creation.manifest;
         let names: Vec<String> = lost.iter().map(|it| manifest.describe(*it, |_| true)).collect();
         let reasons = lost.iter().filter_map(|step| self.unreadable.get(step)).take(3);
+        let reasons = reasons.chain(self.downloads.failures.iter().take(3));
         let reasons: String = reasons.map(|why| format!("; {why}")).collect();
         let advice = "; start its node, or restore the file and submit the study again";
         let reasons = reasons + if manifest.is_in_place() { advice } else { "" };

@@ -74,6 +74,7 @@ impl World {
             NodeCommand::Copy { blob, sources, .. } => {
                 self.fetch(at, blob, sources, Waiting::Copy);
             }
+            NodeCommand::Download(..) => unreachable!("simulated data has no origin"),
             NodeCommand::Remove(blob, stamp) => {
                 if machine.disk.release(&blob, stamp) {
                     self.outcome.released += 1;

@@ -50,7 +50,7 @@ pub fn is_allowed(pattern: &str, roots: &[String]) -> bool {
 /// Why it cannot be listed. No match is not an error.
 pub fn list(pattern: &str, roots: Option<&[String]>) -> Result<Listing, String> {
     if let Some(path) = pattern.strip_prefix(S3) {
-        return list_objects(path);
+        return list_objects(path, None);
     }
     let roots = roots.map(|all| all.iter().filter_map(|it| Path::new(it).canonicalize().ok()));
     let mut walk =
@@ -156,7 +156,25 @@ impl Walk {
     }
 }
 
-fn list_objects(path: &str) -> Result<Listing, String> {
+/// The object that [`list`] would return under `name` for an S3 pattern, without listing the others.
+///
+/// # Errors
+/// Why it cannot be listed. No match is not an error.
+pub fn find_object(pattern: &str, name: &str) -> Result<Option<Shard>, String> {
+    let Some(path) = pattern.strip_prefix(S3) else { return Ok(None) };
+    let (_, key) = path.split_once('/').unwrap_or((path, ""));
+    let (folder, _) = split(key);
+    // A pattern without wildcards may be a folder that is written without its last slash.
+    for prefix in [format!("{folder}{name}"), format!("{key}/{name}")] {
+        if let Some(shard) = list_objects(path, Some(&prefix))?.shards.remove(name) {
+            return Ok(Some(shard));
+        }
+    }
+    Ok(None)
+}
+
+/// With `prefix`, only the matches whose keys start with it.
+fn list_objects(path: &str, prefix: Option<&str>) -> Result<Listing, String> {
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
     let fixed = key.find(['*', '?', '[', '{']).unwrap_or(key.len());
     let (folder, rest) = split(key);
@@ -170,7 +188,7 @@ fn list_objects(path: &str) -> Result<Listing, String> {
     let options = MatchOptions { require_literal_separator: true, ..MatchOptions::default() };
     let as_folder = if rest.is_empty() { key.to_owned() } else { format!("{key}/") };
     let mut found = Listing::default();
-    let listed = wallaby_http::s3::list(bucket, &key[..fixed], |object| {
+    let listed = wallaby_http::s3::list(bucket, prefix.unwrap_or(&key[..fixed]), |object| {
         let name = object.key.strip_prefix(folder).unwrap_or_default();
         let inside = object.key.strip_prefix(&as_folder).filter(|_| fixed == key.len());
         let is_data = !name.split('/').any(|part| part.is_empty() || is_bookkeeping(part));

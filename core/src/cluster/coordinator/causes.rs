@@ -115,6 +115,9 @@ impl Coordinator {
     fn lost_data(&self, study: &LedStudy) -> Vec<Cause> {
         let mut lost: BTreeMap<BTreeSet<NodeId>, Vec<String>> = BTreeMap::new();
         for (step, blob, _, mut holders) in Self::needed_data(study) {
+            if self.is_download_pending(&blob) {
+                continue;
+            }
             let mates = |(_, host): (NodeId, &Host)| study.suits(host);
             let unread = || Self::waits_for(study, step) && self.hosts.holders(&blob).any(mates);
             if self.hosts.holders(&blob).next().is_none() || unread() {

@@ -2,7 +2,7 @@
 
 use crate::cluster::diary::{Author, Happening};
 use crate::cluster::label::LabelChange;
-use crate::cluster::letter::Report;
+use crate::cluster::letter::{Origin, Report};
 use crate::cluster::members::MemberOrder;
 use crate::cluster::placement::Placement;
 use crate::cluster::record::{ClusterRecord, StudyId};
@@ -52,6 +52,8 @@ pub enum ClusterEvent {
         node: NodeId,
         /// The blob.
         blob: Digest,
+        /// The node's error, for display only.
+        why: String,
     },
     /// Something for one study.
     Study {
@@ -176,6 +178,15 @@ pub enum ClusterCommand {
         purpose: Purpose,
         /// For which study; of several, the first.
         study: StudyId,
+    },
+    /// Have a node download a shard that no live node holds.
+    Download {
+        /// The node that downloads it.
+        node: NodeId,
+        /// The hash that the object must have.
+        blob: Digest,
+        /// The object.
+        origin: Origin,
     },
     /// Ask a node for a report: it may have missed something.
     Ask {

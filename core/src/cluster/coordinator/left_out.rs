@@ -96,6 +96,8 @@ impl Coordinator {
         if has_shards {
             // The node has dropped the bad shards, and its report brings back the others.
             self.commands.push_back(ClusterCommand::Ask { node });
+            // If a bad shard was the last copy, it may have to be downloaded again.
+            self.review_placements();
         }
         self.want_data(study);
         // Others may work on the same data.

@@ -31,6 +31,7 @@ impl Coordinator {
         }
         if known_boot.is_some_and(|known| known < boot) {
             self.copies.forget_node(node);
+            self.downloads.forget_node(node);
         }
         // Studies of its former class will not hear of its new life, so they are told of the end.
         if let Some(former) = self.hosts.get(node).filter(|host| host.numerics != numerics) {
@@ -130,6 +131,7 @@ impl Coordinator {
             self.drained.extend(host.draining.then_some(node));
             self.hosts.remove(node);
             self.copies.forget_node(node);
+            self.downloads.forget_node(node);
             self.garbage.lose(node);
             self.absent.set(node, Moment(self.now.0 + REPLACE_MILLIS));
             self.tell_all(&Event::NodeLeft { node, boot });

@@ -24,6 +24,9 @@ impl Coordinator {
         while self.absent.pop_due(self.now).is_some() {
             self.placements_at = Some(self.now);
         }
+        if self.downloads.expire(self.now) {
+            self.placements_at = Some(self.now);
+        }
         if self.placements_at.is_none_or(|at| at > self.now) {
             return;
         }
@@ -61,6 +64,7 @@ impl Coordinator {
             self.review_placements();
             self.hosts.nodes().collect::<Vec<_>>().iter().for_each(|it| self.offer_anew(id, *it));
         }
+        self.review_downloads();
         self.find_misplaced_data();
     }
 
@@ -106,10 +110,11 @@ impl Coordinator {
         changed.then_some(placement)
     }
 
-    /// On how many nodes each partition should be.
+    /// On how many nodes each partition should be. Shards on the nodes' own disks are submitted
+    /// with `replicas = 1` by default.
     pub(super) fn replicas_of(&self, manifest: &Manifest) -> u32 {
         let own = manifest.shards.as_ref().and_then(|shards| shards.replicas);
-        own.unwrap_or(if manifest.is_in_place() { 1 } else { self.replicas })
+        own.unwrap_or(self.replicas)
     }
 
     pub(super) fn rooms_of(&self, study: &LedStudy) -> Vec<Room> {

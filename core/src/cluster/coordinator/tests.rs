@@ -6,6 +6,7 @@ mod copies;
 mod found;
 mod notes;
 mod removal;
+mod shards;
 mod wake;
 
 use super::*;
@@ -36,6 +37,8 @@ struct World {
     nodes: BTreeMap<NodeId, Fake>,
     random: u64,
     copies: u64,
+    /// Orders that a test has not answered yet.
+    downloads: Vec<(NodeId, Digest)>,
     /// Blobs that have come to nodes so far.
     stamps: u64,
     units: BTreeMap<(StudyId, NodeId), u32>,
@@ -53,6 +56,7 @@ impl World {
             nodes: BTreeMap::new(),
             random: 1,
             copies: 0,
+            downloads: Vec::new(),
             stamps: 0,
             units: BTreeMap::new(),
         };
@@ -165,7 +169,7 @@ impl World {
                 ClusterCommand::Copy { node, blob, sources, .. } => {
                     assert!(sources.iter().all(|id| self.nodes[id].blobs.contains(&blob)));
                     if self.nodes[&node].is_full {
-                        let missed = ClusterEvent::Missed { node, blob };
+                        let missed = ClusterEvent::Missed { node, blob, why: String::new() };
                         self.coordinator.handle(Moment(self.now), missed);
                     } else if self.nodes[&node].alive {
                         self.copies += 1;
@@ -174,6 +178,7 @@ impl World {
                         self.coordinator.handle(Moment(self.now), arrived);
                     }
                 }
+                ClusterCommand::Download { node, blob, .. } => self.downloads.push((node, blob)),
                 ClusterCommand::Ask { .. } | ClusterCommand::Stop { .. } => {}
                 ClusterCommand::Release { node, blob, .. } => {
                     self.nodes.get_mut(&node).unwrap().blobs.remove(&blob);

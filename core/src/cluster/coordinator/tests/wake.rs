@@ -148,12 +148,13 @@ impl Twins {
                 self.plan(5, ClusterEvent::Study { study, event });
             }
             ClusterCommand::Copy { node, blob, .. } if luck < 0.15 => {
-                self.plan(30, ClusterEvent::Missed { node, blob });
+                self.plan(30, ClusterEvent::Missed { node, blob, why: String::new() });
             }
             ClusterCommand::Copy { node, blob, .. } => {
                 let (arrived, delay) = (self.store(node, blob), self.random.from(5..=200));
                 self.plan(delay, arrived);
             }
+            ClusterCommand::Download { .. } => unreachable!("this data has no origin"),
             ClusterCommand::Ask { node } => {
                 self.boot = if self.away.contains(&node) { 2 } else { 1 };
                 self.join(node, 5);
