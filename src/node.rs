@@ -3,6 +3,7 @@
 pub(crate) mod create;
 #[cfg(unix)]
 pub(crate) mod dev;
+mod interpreter;
 mod programs;
 pub(crate) mod serve;
 mod webhooks;

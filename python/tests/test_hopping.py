@@ -10,6 +10,7 @@ import sys
 import unittest
 from typing import Callable
 
+from accounts import python_for_other_accounts
 from projects import Project, stored_bytes
 from servers import free_ports
 
@@ -68,8 +69,9 @@ class Hopping(ShardedProject):
             disk.mkdir(parents=True)
             for name in [f"train-{2 * at}.bin", f"train-{2 * at + 1}.bin", *["val.bin"][at:]]:
                 (disk / name).write_bytes(content(name))
-        # Other accounts may be unable to read this virtual environment.
-        python = os.path.realpath(sys.executable)
+        python = python_for_other_accounts()
+        if python is None:
+            python, more = sys.executable, ["--user", os.geteuid()]
         self.start_cluster(nodes, lambda name: ["--data-roots", self.root / "disks" / name, *more], python)
 
     def test_shards_stay_where_they_are_and_a_changed_one_is_named(self):

@@ -1,5 +1,6 @@
 //! How a node hosts submitted code: its interpreter, its user, its variables and its home directory.
 
+use super::interpreter;
 use crate::cluster::config::NodeConfig;
 use crate::error::Error;
 use crate::run::launch::Site;
@@ -7,9 +8,7 @@ use crate::run::recorded::{Facts, facts_of};
 use rustix::process::geteuid;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, lchown};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::{Arc, Once};
 use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::workbench::{Source, Workbench};
@@ -33,17 +32,6 @@ pub(super) struct Programs {
     cleared: Once,
 }
 
-/// Prints the versions of the interpreter and of what models are usually made with.
-const VERSIONS: &str = r#"
-import importlib.metadata, platform
-print("Python", platform.python_version(), end="")
-for name in ("torch", "tensorflow", "jax", "scikit-learn", "numpy"):
-    try:
-        print(",", name, importlib.metadata.version(name), end="")
-    except importlib.metadata.PackageNotFoundError:
-        pass
-"#;
-
 /// The first of the users that run programs if nobody says otherwise, and how many there are: one for each
 /// submitter, so that their studies do not reach each other's processes and files.
 const USERS: u32 = 60_000;
@@ -53,12 +41,6 @@ impl Programs {
     /// `None` if this node runs none.
     pub(super) fn of(config: &NodeConfig) -> Result<Option<Self>, Error> {
         let Some(python) = config.python.clone() else { return Ok(None) };
-        let wrong = |why: String| {
-            let python = python.display();
-            Error::Usage(format!(
-                "node.python = \"{python}\": {why}, expected an interpreter of Python 3"
-            ))
-        };
         let (own, is_root) = (geteuid().as_raw(), geteuid().is_root());
         let user = config.user.or(is_root.then_some(USERS)).filter(|user| *user != own);
         if let Some(user) = user.filter(|_| !is_root) {
@@ -66,22 +48,12 @@ impl Programs {
                 "node.user = {user}: only root can start programs as another user, expected {own} or nothing"
             )));
         }
-        let mut asked = Command::new(&python);
-        asked.args(["-c", VERSIONS]).current_dir("/");
-        // What the node can read its programs may not.
-        if let Some(user) = user {
-            asked.uid(user).gid(user);
-        }
-        let asked = asked.output().map_err(|error| wrong(error.to_string()))?;
-        if !asked.status.success() {
-            return Err(wrong(String::from_utf8_lossy(&asked.stderr).trim().to_owned()));
-        }
+        let found = interpreter::versions(&python, user)?;
         if user.is_none() {
             tracing::warn!(
                 "user code runs as the node's own user and can read the cluster's secret"
             );
         }
-        let found = String::from_utf8_lossy(&asked.stdout).into_owned();
         Ok(Some(Self {
             python,
             user,
