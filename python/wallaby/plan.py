@@ -24,7 +24,8 @@ _SCRIPT = "study_code.py"
 # Keys of [model] that say what runs. A hyperparameter of such a name is stored in backticks.
 _RESERVED = ("command", "function", "class", "worker", "family", "folder")
 
-# What stands there if only the process that has started the study has the code.
+# What stands there if only the process that has started the study has the code. The binary recognises
+# stored runs by the first line, so that never changes: see src/run/code/python_host.rs.
 _ELSEWHERE = '''"""The code of this study lives in the script or notebook that has started it."""
 
 

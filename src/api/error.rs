@@ -310,12 +310,16 @@ impl Error {
 
     /// How the user can go on with a run that ended this way, if there is something to say.
     pub fn hint(&self, run: &Path) -> Option<String> {
-        let resume = resume_command(run);
+        self.hint_with(&format!("`{}`", resume_command(run)))
+    }
+
+    /// As [`Error::hint`], where `resume` is the subject of "… resumes it".
+    pub(crate) fn hint_with(&self, resume: &str) -> Option<String> {
         match self.code() {
             Code::StorageFull => Some(format!(
-                "`{resume}` resumes it once there is disk space; nothing committed is lost"
+                "{resume} resumes it once there is disk space; nothing committed is lost"
             )),
-            Code::Unexpected => Some(format!("`{resume}` resumes it")),
+            Code::Unexpected => Some(format!("{resume} resumes it")),
             _ => None,
         }
     }

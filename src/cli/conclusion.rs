@@ -6,7 +6,8 @@ use crate::format::text::{duration, number, pause_words};
 use crate::report::progress::{event_now, problem_lines};
 use crate::report::ranking::{self, without_best};
 use crate::run::best_model::kept_test;
-use crate::run::folder::{RunFolder, resume_command};
+use crate::run::code::python_host::{PythonHost, resume_advice};
+use crate::run::folder::RunFolder;
 use crate::run::open::OpenRun;
 use crate::run::results;
 use wallaby_core::record::{Conclusion, End, Pause};
@@ -16,7 +17,9 @@ use wallaby_core::unit::Failure;
 /// Says what came of it.
 pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome {
     present(&run.folder, study, manner);
-    report(&problem_lines(study, &run.folder.path().to_string_lossy()).join("\n"));
+    let host = PythonHost::of_study(&study.creation, &run.folder.blobs());
+    let resume = resume_advice(host, run.folder.path());
+    report(&problem_lines(study, &run.folder.path().to_string_lossy(), host).join("\n"));
     match &study.phase {
         Phase::Ended(Conclusion::Cancelled) => {
             report(&format!("{} was cancelled", run.folder.path().display()));
@@ -34,11 +37,10 @@ pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome 
             Err(Error::StoodStill { why: why.clone(), code: Code::Paused })
         }
         Phase::Paused(Pause::DataLost(why)) => {
-            Err(Error::StoodStill { why: data_lost(run, why), code: Code::Damaged })
+            Err(Error::StoodStill { why: data_lost(run, why, &resume), code: Code::Damaged })
         }
         Phase::Paused(cause @ Pause::Requested) => {
-            let (words, resume) = (pause_words(cause), resume_command(run.folder.path()));
-            report(&format!("paused ({words}); `{resume}` resumes it"));
+            report(&format!("paused ({}); {resume} resumes it", pause_words(cause)));
             Ok(Code::Paused)
         }
         Phase::Running => Ok(Code::Paused),
@@ -122,16 +124,16 @@ fn front(study: &Study, folder: &RunFolder) -> String {
     format!("trials on the Pareto front: {count}; `wallaby trials {path} --pareto` shows them\n")
 }
 
-fn data_lost(run: &OpenRun, why: &str) -> String {
-    let (source, resume) = (&run.file.data.spec.source.path, resume_command(run.folder.path()));
+fn data_lost(run: &OpenRun, why: &str, resume: &str) -> String {
+    let source = &run.file.data.spec.source.path;
     if run.study.began_in_format_1() {
         return format!(
-            "{why}, and partitions of format 1 cannot be rebuilt; restore blobs/, then `{resume}`"
+            "{why}, and partitions of format 1 cannot be rebuilt; restore blobs/, then {resume}"
         );
     }
     format!(
         "{why}, and {} is not the data that the study started with; once it is back, \
-         `{resume}` resumes it",
+         {resume} resumes it",
         source
     )
 }

@@ -6,6 +6,7 @@ use crate::error::{Code, Error};
 use crate::report::progress::{
     Events, Live, Plain, Progress, Stage, Surroundings, Warnings, event_now,
 };
+use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::open::OpenRun;
 use crate::service::Accepted;
 use crate::service::training::{Runnable, View, restart_if_hung, train};
@@ -49,6 +50,7 @@ pub(super) fn foreground(
 ) -> Outcome {
     runnable.slots = slots.or(runnable.slots);
     let (path, view) = (runnable.folder.path().to_owned(), Arc::new(Terminal::new(manner)));
+    let folder = runnable.folder.clone();
     train(runnable, registry, view, |run, study| conclude(run, study, manner)).or_else(
         |error: Error| {
             let flags =
@@ -56,7 +58,10 @@ pub(super) fn foreground(
             let flags: Vec<_> = flags.into_iter().filter(|it| it.0).map(|it| it.1).collect();
             let error = restart_if_hung(error, &path, &flags);
             report(&error.to_string());
-            error.hint(&path).iter().for_each(|hint| report(hint));
+            let resume = resume_advice(PythonHost::of_run(&folder), &path);
+            if let Some(hint) = error.hint_with(&resume) {
+                report(&hint);
+            }
             Ok(error.code())
         },
     )

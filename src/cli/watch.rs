@@ -68,7 +68,7 @@ fn conclude(name: &str, study: &Study, manner: Manner) -> Outcome {
 
 /// The exit code of a study that has ended.
 pub(super) fn end_code(name: &str, study: &Study) -> Outcome {
-    report(&problem_lines(study, name).join("\n"));
+    report(&problem_lines(study, name, None).join("\n"));
     if study.phase == Phase::Ended(Conclusion::Cancelled) {
         report(&format!("{name} was cancelled"));
         return Ok(Code::Cancelled);

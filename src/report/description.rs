@@ -11,6 +11,7 @@ use crate::format::text::{
 };
 use crate::report::progress::problem_lines;
 use crate::report::ranking::without_best;
+use crate::run::code::python_host::PythonHost;
 use crate::run::folder::weigh;
 use crate::run::overview::{Progress, State};
 use crate::run::recorded::{Facts, Recorded};
@@ -72,7 +73,8 @@ impl<'a> Description<'a> {
             ("data", self.data_text()),
         ];
         let heads = std::iter::once("problems").chain(std::iter::repeat(""));
-        facts.extend(heads.zip(problem_lines(study, &self.recorded.title())));
+        let host = PythonHost::of_recorded(self.recorded);
+        facts.extend(heads.zip(problem_lines(study, &self.recorded.title(), host)));
         facts.extend(self.model_lines());
         facts.push(("search", self.search_text()));
         facts.extend(self.space_lines());

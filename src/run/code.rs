@@ -1,6 +1,7 @@
 //! A study's code: how it is tied to the study, how it travels, and what it runs with.
 
 mod entry_point;
+pub(crate) mod python_host;
 pub(crate) mod resources;
 
 pub(crate) use entry_point::missing;

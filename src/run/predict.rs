@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::format::sheet::{CsvWriter, Formulas};
 use crate::run::best_model::BestModel;
 use crate::run::best_state::recorded_best_states;
+use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::launch::workbench;
 use crate::run::recorded::{Facts, Recorded};
 use crate::study_file::Layout;
@@ -108,6 +109,9 @@ pub(crate) fn predict(
             true => "a program cannot predict rows, expected a study with [data]".to_owned(),
             false => NO_TARGET.to_owned(),
         }));
+    }
+    if let Some(host) = PythonHost::of_recorded(recorded) {
+        host.require(&recorded.title(), Purpose::Predict)?;
     }
     let ask = |rows: &Partition, table: Option<&Path>| {
         recorded.bring_best()?;

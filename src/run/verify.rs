@@ -5,6 +5,7 @@
 use crate::cluster::Distant;
 use crate::error::Error;
 use crate::format::text::class_name;
+use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::folder::Lock;
 use crate::run::launch::workbench;
 use crate::run::recorded::Recorded;
@@ -45,6 +46,7 @@ pub(crate) struct Verifier {
     entries: Vec<Entry>,
     study: Study,
     workbench: Arc<Workbench>,
+    host: Option<PythonHost>,
     /// Of a run that was read: its blobs are nobody else's as long as it is verified.
     _lock: Option<Lock>,
     /// Of a study of a cluster: its blobs are here as long as it is verified.
@@ -54,7 +56,8 @@ pub(crate) struct Verifier {
 impl Verifier {
     /// Of a journal that folds to `study`.
     pub(crate) fn new(entries: Vec<Entry>, study: Study, workbench: Arc<Workbench>) -> Self {
-        Self { entries, study, workbench, _lock: None, _distant: None }
+        let host = PythonHost::of_study(&study.creation, workbench.blobs.folder());
+        Self { entries, study, workbench, host, _lock: None, _distant: None }
     }
 
     /// Of a run that was read.
@@ -143,6 +146,9 @@ impl Verifier {
         wanted: Option<Digest>,
         states: &Arc<BlobStore>,
     ) -> Result<Retraced, Error> {
+        if let Some(host) = self.host {
+            host.require(&self.study.creation.spec.name, Purpose::Retrain)?;
+        }
         let first = self.entries.first().map(|entry| &entry.record);
         let Some(Record::StudyCreated(creation)) = first else {
             return Err(Error::Unexpected("the journal has no creation record".to_owned()));

@@ -10,7 +10,8 @@ use crate::api::roles::Operation;
 use crate::cluster::block_on;
 use crate::error::Error;
 use crate::format::text::listed;
-use crate::run::folder::resume_command;
+use crate::run::code::python_host::{PythonHost, resume_advice};
+use crate::run::folder::RunFolder;
 use crate::run::recorded::Recorded;
 use std::path::Path;
 use wallaby_core::cluster::label::{Label, LabelChange};
@@ -34,7 +35,7 @@ impl From<Ack> for Accepted {
 impl Service {
     pub(crate) fn pause(&self, study: &StudyRef) -> Result<Ack, Error> {
         self.open(Operation::PauseStudy, study)?.send(Change::Pause)?;
-        Ok(Ack::of(study, format!("{study} pauses; `wallaby resume {study}` resumes it")))
+        Ok(Ack::of(study, format!("{study} pauses; {} resumes it", resume_hint(study))))
     }
 
     pub(crate) fn cancel(&self, study: &StudyRef) -> Result<Ack, Error> {
@@ -76,13 +77,18 @@ impl Service {
             })?;
             let config = file.search.first.into_iter().next().unwrap_or_default();
             let has_room = has_room(&recorded)?;
+            let host = PythonHost::of_recorded(&recorded);
             drop(recorded);
             match handle.send(Change::Enqueue(config, key))? {
+                _ if !has_room && host.is_some() => self.warn(&format!(
+                    "its budget is spent: {} with more `trials` runs this trial",
+                    resume_hint(study)
+                )),
                 _ if !has_room => self.warn(&format!(
                     "its budget is spent: `wallaby extend {study} --trials +1` runs this trial"
                 )),
                 Delivery::Applied => {}
-                _ => self.warn(&format!("`{}` resumes the study", resume_hint(study))),
+                _ => self.warn(&format!("{} resumes the study", resume_hint(study))),
             }
             Ok(Ack::of(study, "the configuration is queued as the next trial".to_owned()))
         })
@@ -111,8 +117,8 @@ impl Service {
         match delivery {
             Delivery::Idle(runnable) => return Accepted { ack, runnable: Some(runnable) },
             Delivery::Blocked(process) => self.warn(&format!(
-                "{study} is locked by process {process}, which does not run it: the next `{}` applies \
-                 the change",
+                "{study} is locked by process {process}, which does not run it: {} applies \
+                 the change afterwards",
                 resume_hint(study)
             )),
             Delivery::Applied => {}
@@ -164,7 +170,11 @@ impl Service {
 }
 
 fn resume_hint(study: &StudyRef) -> String {
-    resume_command(Path::new(&study.to_string()))
+    let host = match study {
+        StudyRef::Local(path) => PythonHost::of_run(&RunFolder::at(path)),
+        StudyRef::Cluster(_) => None,
+    };
+    resume_advice(host, Path::new(&study.to_string()))
 }
 
 /// Whether the budget allows another trial. A full population never does, which is an error.

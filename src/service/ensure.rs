@@ -9,6 +9,7 @@ use super::training::Runnable;
 use crate::api::requests::{ExtendRequest, StudyRef};
 use crate::api::roles::Operation;
 use crate::error::{ClusterError, Error};
+use crate::run::code::python_host;
 use crate::run::folder::FolderError;
 use crate::run::launch::{Prepared, understand_by};
 use crate::run::same_study::match_data;
@@ -31,6 +32,7 @@ pub(crate) enum Ensured {
 impl Service {
     /// Finds the study for `file`: `first`, or `first` with a numeric suffix if the data has changed.
     pub(crate) fn ensure(&self, file: &StudyFile, first: &StudyRef) -> Result<Ensured, Error> {
+        python_host::require_for_file(file)?;
         let (mut data, mut outdated) = (None, None);
         for number in 1_u64.. {
             let name = numbered(first, number);

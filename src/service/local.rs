@@ -5,6 +5,7 @@ use super::handle::{Change, Delivery, StudyHandle};
 use super::training::Runnable;
 use crate::error::Error;
 use crate::run::clean::{Extent, Plan, Stays};
+use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::folder::{LOGS, RunFolder};
 use crate::run::orders::{self, Given};
 use crate::run::recorded::{Recorded, report_recovery};
@@ -20,6 +21,35 @@ use wallaby_core::ids::Digest;
 pub(super) const LOG_POLL: Duration = Duration::from_millis(250);
 
 pub(super) struct LocalStudy(pub(super) RunFolder);
+
+/// Set by the Python package for the processes that it starts.
+const FROM_PYTHON: &str = "WALLABY_FROM_PYTHON";
+
+impl LocalStudy {
+    /// The Python process that must run the study for this change to take effect, unless it has
+    /// started this one.
+    fn missing_host(&self, change: &Change) -> Option<PythonHost> {
+        let needs_code = match change {
+            Change::Pause | Change::Cancel => false,
+            // An ended study only writes its results again.
+            Change::Resume => {
+                let has_ended = matches!(self.0.about(), Ok(Some(about)) if about.ended);
+                !has_ended || !orders::waiting(&self.0).is_empty()
+            }
+            // `Study.enqueue` leaves the configuration for the next call of `wallaby.run`.
+            Change::Enqueue(..) => std::env::var_os(FROM_PYTHON).is_none(),
+            Change::Budget(..) | Change::Retry(_) => true,
+        };
+        if !needs_code {
+            return None;
+        }
+        PythonHost::of_run(&self.0).filter(|host| !host.is_attached())
+    }
+
+    fn needs_host(&self, host: PythonHost) -> Error {
+        host.error(&self.0.path().to_string_lossy(), Purpose::RunTrials)
+    }
+}
 
 impl StudyHandle for LocalStudy {
     fn read(&self) -> Result<Recorded, Error> {
@@ -74,6 +104,13 @@ impl StudyHandle for LocalStudy {
     fn send(&self, change: Change) -> Result<Delivery, Error> {
         let folder = &self.0;
         folder.require()?;
+        let missing_host = self.missing_host(&change);
+        // A host that is running the study takes the order itself.
+        if let Some(host) = missing_host
+            && folder.lock_to_read().is_ok()
+        {
+            return Err(self.needs_host(host));
+        }
         let idle = |lock| Delivery::Idle(Runnable::new(folder.clone(), lock));
         let event = match change {
             Change::Resume => return Ok(idle(folder.lock()?)),
@@ -83,7 +120,15 @@ impl StudyHandle for LocalStudy {
             Change::Enqueue(config, key) => Event::ConfigWanted(config).once(key),
             Change::Retry(trials) => Event::RetryWanted(trials),
         };
-        match orders::give(folder, &event)? {
+        let given = orders::give(folder, &event)?;
+        // The host has exited in the meantime, or another process holds the lock.
+        if let Some(host) = missing_host
+            && !matches!(given, Given::Taken)
+        {
+            orders::withdraw(folder, &event);
+            return Err(self.needs_host(host));
+        }
+        match given {
             Given::Taken => Ok(Delivery::Applied),
             _ if !event.wants_more() => {
                 orders::withdraw(folder, &event);

@@ -7,6 +7,7 @@ use crate::cluster::block_on;
 use crate::error::Error;
 use crate::report::data_table::data_table;
 use crate::run::advice::doubts;
+use crate::run::code::python_host;
 use crate::run::folder::RUNS;
 use crate::run::launch::{Site, Understood, confine, understand_by, understand_with};
 use crate::run::open::choose_folder;
@@ -39,6 +40,7 @@ impl Service {
         if let Some(uploads) = self.caller.confinement() {
             confine(&mut file, uploads, &self.registry)?;
         }
+        python_host::require_for_file(&file)?;
         let understood = match data_of {
             None => understand_by(file, tell, find_shards)?,
             Some(other) => {

@@ -7,6 +7,7 @@ use crate::report::observer::Observer;
 use crate::report::progress::{All, MetricsFile, Progress, Running, Surroundings};
 use crate::run::best_model::BestModel;
 use crate::run::best_state::best_states;
+use crate::run::code::python_host::{Purpose, PythonHost};
 use crate::run::code::resources;
 use crate::run::folder::{Lock, RunFolder, TENSORBOARD};
 use crate::run::launch::Prepared;
@@ -142,6 +143,10 @@ async fn run_to_rest(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error>
     let (mut study, mut mlflow) = (run.study.clone(), None);
     let pending = orders::waiting(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
     if !matches!(study.phase, Phase::Ended(_)) || !pending.is_empty() {
+        // Callers have checked this earlier, unless the journal was lost or an order has just come.
+        if let Some(host) = PythonHost::of_study(&study.creation, &run.folder.blobs()) {
+            host.require(&run.folder.path().to_string_lossy(), Purpose::RunTrials)?;
+        }
         run.site.require_resources(&run.file)?;
         let mut about = run.folder.require()?;
         if std::mem::take(&mut about.ended) {

@@ -96,6 +96,12 @@ pub enum FolderError {
         /// What differs, and what can be done.
         choices: String,
     },
+    /// Only the Python process that started the study has its code.
+    #[error("{message}")]
+    NeedsPython {
+        /// What cannot be done, and what to do instead.
+        message: String,
+    },
     /// `--new` on a folder that has a run already.
     #[error("{path} holds a run already, and --new starts another: choose another --run", path = path.display())]
     Taken {

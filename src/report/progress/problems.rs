@@ -1,6 +1,7 @@
 //! What went wrong in a study, for closing lines, `status` and `show`.
 
 use crate::format::text::listed;
+use crate::run::code::python_host::PythonHost;
 use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
@@ -11,10 +12,23 @@ const GROUPS_MAX: usize = 10;
 
 /// The number of failed trials, then a line per error. Empty if none has failed.
 pub(crate) fn failure_lines(groups: &[FailureGroup], study: &str) -> Vec<String> {
+    failure_lines_for(groups, study, None)
+}
+
+/// The same, with only such advice as works for a study with this `host`.
+fn failure_lines_for(
+    groups: &[FailureGroup],
+    study: &str,
+    host: Option<PythonHost>,
+) -> Vec<String> {
     let failed: usize = groups.iter().map(|group| group.trials.len()).sum();
     let (count, study) = (counted(failed as u64, "trial", "trials"), quoted(study));
-    let head = (failed > 0)
-        .then(|| format!("{count} failed; `wallaby retry {study}` runs failed trials again"));
+    let retry = match host {
+        None => format!("`wallaby retry {study}`"),
+        Some(PythonHost::Call) => "`retry()` of the study that `wallaby.run` returns".to_owned(),
+        Some(PythonHost::Loop) => "`loop.study.retry()`, while the loop runs,".to_owned(),
+    };
+    let head = (failed > 0).then(|| format!("{count} failed; {retry} runs failed trials again"));
     let lines = groups.iter().take(GROUPS_MAX).map(|FailureGroup { error, trials }| {
         let word = if trials.len() == 1 { "trial" } else { "trials" };
         format!("  {} × {error} [{word} {}]", trials.len(), listed(trials))
@@ -22,18 +36,19 @@ pub(crate) fn failure_lines(groups: &[FailureGroup], study: &str) -> Vec<String>
     let more = (groups.len() > GROUPS_MAX)
         .then(|| format!("  and {} other errors", groups.len() - GROUPS_MAX));
     let has_timeouts = groups.iter().any(|group| group.error.contains("budget.trial_timeout"));
-    let longer = has_timeouts.then(|| {
-        format!("  `wallaby extend {study} --trial-timeout TIME` raises that limit first")
+    let longer = has_timeouts.then(|| match host {
+        None => format!("  `wallaby extend {study} --trial-timeout TIME` raises that limit first"),
+        Some(_) => "  a higher limit in `settings` starts a new study".to_owned(),
     });
     head.into_iter().chain(lines).chain(more).chain(longer).collect()
 }
 
 /// Failures, warnings about the program, and repeated epochs.
-pub(crate) fn problem_lines(study: &Study, title: &str) -> Vec<String> {
+pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<PythonHost>) -> Vec<String> {
     if study.phase == Phase::Ended(Conclusion::Misread) {
         return Vec::new();
     }
-    let mut lines = failure_lines(&FailureGroup::all_of(study), title);
+    let mut lines = failure_lines_for(&FailureGroup::all_of(study), title, host);
     if study.gave_up() {
         lines.push(format!(
             "the study ended after {} of {} trials, as all failed with the same error",

@@ -1,0 +1,187 @@
+//! Studies whose code exists only in the Python process that started them, and the guard that keeps
+//! every other process from running them. Without it, each trial would fail and spend the budget.
+//!
+//! The journal does not record this, because it can change from one call of `wallaby.run` to the
+//! next. It follows from the script that `python/wallaby/plan.py` generates on each call.
+
+use crate::error::Error;
+use crate::run::folder::{FolderError, RunFolder, resume_command};
+use crate::run::recorded::{Recorded, facts_of};
+use crate::study_file::StudyFile;
+use crate::system::scratch::Scratch;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+use wallaby_actors::blobs::BlobStore;
+use wallaby_core::models::Models;
+use wallaby_core::record::Creation;
+use wallaby_programs::FOLDER;
+use wallaby_programs::project::archive;
+
+/// The name of the generated script. It is in a folder whose name ends in `.study`.
+const SCRIPT: &str = "study_code.py";
+
+/// The first line of the placeholder for a function or class. Stored runs have it, so it is frozen.
+const CALL_HEADER: &str =
+    r#""""The code of this study lives in the script or notebook that has started it.""""#;
+
+/// The whole script of a `wallaby.Loop`, and the function in it. Frozen likewise.
+const LOOP_SCRIPT: &str = "from wallaby.loop import pass_on\n";
+const LOOP_FUNCTION: &str = "pass_on";
+
+/// The Python process that a study's trials cannot run without.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PythonHost {
+    /// A call of `wallaby.run`, whose trials are forks of the calling process.
+    Call,
+    /// A `wallaby.Loop`, which evaluates the trials itself.
+    Loop,
+}
+
+/// What the code is needed for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Purpose {
+    RunTrials,
+    Retrain,
+    Predict,
+}
+
+impl PythonHost {
+    /// For code that runs in place. `None` if any process can load it.
+    fn of_models(models: &Models) -> Option<Self> {
+        let entry = GeneratedEntry::of(models)?;
+        match fs::read_to_string(entry.folder.join(&entry.script)) {
+            Ok(script) => Self::of_script(&script),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => entry.host_if_deleted(),
+            Err(_) => None,
+        }
+    }
+
+    /// For a stored study, which may run from a snapshot among the blobs in the folder `blobs`.
+    pub(crate) fn of_study(creation: &Creation, blobs: &Path) -> Option<Self> {
+        let Some(snapshot) = creation.manifest.code else {
+            // Format 2 kept the code of a cluster study in its first record.
+            let has_inline_code = facts_of(creation).is_ok_and(|facts| !facts.code.is_empty());
+            return if has_inline_code { None } else { Self::of_models(&creation.spec.models) };
+        };
+        let entry = GeneratedEntry::of(&creation.spec.models)?;
+        let bytes = BlobStore::look(blobs).get(&snapshot.digest).ok()?;
+        let scratch = Scratch::new(&env::temp_dir()).ok()?;
+        archive::unpack(&bytes, scratch.path()).ok()?;
+        Self::of_script(&fs::read_to_string(scratch.path().join(&entry.script)).ok()?)
+    }
+
+    pub(crate) fn of_recorded(recorded: &Recorded) -> Option<Self> {
+        Self::of_study(&recorded.study.creation, &recorded.folder.blobs())
+    }
+
+    /// Reads the journal only if the run was started from Python.
+    pub(crate) fn of_run(folder: &RunFolder) -> Option<Self> {
+        let document = fs::read_to_string(folder.join("study.json")).ok()?;
+        if !document.contains(SCRIPT) {
+            return None;
+        }
+        Self::of_recorded(&Recorded::look(folder.clone()).ok()?)
+    }
+
+    fn of_script(script: &str) -> Option<Self> {
+        if script.starts_with(CALL_HEADER) {
+            Some(Self::Call)
+        } else if script == LOOP_SCRIPT {
+            Some(Self::Loop)
+        } else {
+            None
+        }
+    }
+
+    /// Whether the host has started this process, and so can run its trials.
+    pub(crate) fn is_attached(self) -> bool {
+        let socket = match self {
+            Self::Call => "WALLABY_CALLER",
+            Self::Loop => "WALLABY_LOOP",
+        };
+        env::var_os(socket).is_some()
+    }
+
+    /// Fails unless the host is attached. `study` names the study in the message.
+    pub(crate) fn require(self, study: &str, purpose: Purpose) -> Result<(), Error> {
+        if self.is_attached() { Ok(()) } else { Err(self.error(study, purpose)) }
+    }
+
+    pub(crate) fn error(self, study: &str, purpose: Purpose) -> Error {
+        let cause = match self {
+            Self::Call => "only the script or notebook that called `wallaby.run` has its code",
+            Self::Loop => "its trials are evaluated by a `wallaby.Loop`",
+        };
+        let action = match purpose {
+            Purpose::RunTrials => "run trials",
+            Purpose::Retrain => "be retrained",
+            Purpose::Predict => "predict",
+        };
+        let remedy = match (purpose, self) {
+            (Purpose::RunTrials, Self::Call) => {
+                "repeat that call to resume the study, with more `trials` or `epochs` to extend it; \
+                 the study that it returns has `retry()` and `enqueue()`"
+            }
+            (Purpose::RunTrials, Self::Loop) => {
+                "create the same loop again to resume the study, with more `trials` to extend it; \
+                 `loop.study` has `enqueue()`, and `retry()` while the loop runs"
+            }
+            (Purpose::Retrain, _) => {
+                "to verify or retrain trials, define the function or class in a file, and run a \
+                 study file that names it in `model.function` or `model.class`"
+            }
+            (Purpose::Predict, _) => {
+                "repeat that call, and use `best.predict(data)` of the study that it returns"
+            }
+        };
+        let message =
+            format!("{study} cannot {action} from here: {cause}; nothing was changed\n{remedy}");
+        FolderError::NeedsPython { message }.into()
+    }
+}
+
+/// Fails if the study file's code needs a host that is not attached.
+pub(crate) fn require_for_file(file: &StudyFile) -> Result<(), Error> {
+    match PythonHost::of_models(&file.models) {
+        Some(host) => host.require(&file.name, Purpose::RunTrials),
+        None => Ok(()),
+    }
+}
+
+/// What resumes a run, as the subject of "… resumes it".
+pub(crate) fn resume_advice(host: Option<PythonHost>, run: &Path) -> String {
+    match host {
+        None => format!("`{}`", resume_command(run)),
+        Some(PythonHost::Call) => "repeating the `wallaby.run` call".to_owned(),
+        Some(PythonHost::Loop) => "creating the same `wallaby.Loop` again".to_owned(),
+    }
+}
+
+/// An entry point in the generated script.
+struct GeneratedEntry {
+    folder: PathBuf,
+    /// Absolute, or relative to `folder`.
+    script: PathBuf,
+    name: String,
+}
+
+impl GeneratedEntry {
+    fn of(models: &Models) -> Option<Self> {
+        let model = models.0.first()?;
+        let place = model.get("function").or(model.get("class"))?.as_text()?;
+        let (script, name) = place.rsplit_once(':')?;
+        if !Path::new(script).ends_with(SCRIPT) {
+            return None;
+        }
+        let folder = model.get(FOLDER)?.as_text()?;
+        Some(Self { folder: folder.into(), script: script.into(), name: name.to_owned() })
+    }
+
+    /// Only the host can write the script again.
+    fn host_if_deleted(&self) -> Option<PythonHost> {
+        if self.folder.join(&self.script).parent()?.extension()? != "study" {
+            return None;
+        }
+        Some(if self.name == LOOP_FUNCTION { PythonHost::Loop } else { PythonHost::Call })
+    }
+}
