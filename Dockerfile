@@ -20,13 +20,15 @@ COPY actors/Cargo.toml actors/
 COPY fuzz/Cargo.toml fuzz/
 RUN for crate in . core http data programs train links actors; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && echo 'fn main() {}' >src/main.rs \
-    && cargo build --profile dist --locked --features "$FEATURES" --bin wallaby
+    && cargo build --release --locked --features "$FEATURES" --bin wallaby
 
 COPY . .
+# For `wallaby --version`: the context has no .git.
+ARG WALLABY_COMMIT=""
 # Newer than the empty crates, whatever the times of the files are.
 RUN find . -name '*.rs' -exec touch {} + \
-    && cargo build --profile dist --locked --features "$FEATURES" --bin wallaby \
-    && docker/image /target/dist/wallaby /image
+    && cargo build --release --locked --features "$FEATURES" --bin wallaby \
+    && docker/image /target/release/wallaby /image
 
 # The binary, the libraries that it links, and nothing else.
 FROM scratch AS wallaby
