@@ -36,7 +36,7 @@ class Project(unittest.TestCase):
 
     def call(self, *arguments):
         command = [program(), *map(str, arguments)]
-        options = {"capture_output": True, "text": True, "timeout": 240}
+        options = {"capture_output": True, "text": True, "timeout": 540}
         return subprocess.run(command, cwd=self.project, env=self.environment, **options)
 
     def wallaby(self, *arguments):

@@ -1,7 +1,5 @@
 """Runs the examples of the documentation, each in a process and a folder of its own, as a notebook would not."""
 
-import importlib.util
-import os
 import pathlib
 import re
 import subprocess
@@ -20,22 +18,11 @@ class Examples(unittest.TestCase):
         for block in ours:
             title = next(line for line in block.splitlines() if "wallaby." in line)
             with self.subTest(title):
-                missing = [name for name in ("keras", "torch", "sklearn") if self.lacks(block, name)]
-                python = sys.executable
-                if "keras" in missing and "WALLABY_KERAS_ENV" in os.environ:
-                    python = pathlib.Path(os.environ["WALLABY_KERAS_ENV"], "bin", "python")
-                elif missing:
-                    self.skipTest(f"{missing} is not here")
                 with tempfile.TemporaryDirectory() as folder:
                     script = pathlib.Path(folder, "script.py")
                     script.write_text(block)
-                    done = subprocess.run([python, script], cwd=folder, capture_output=True, text=True)
+                    done = subprocess.run([sys.executable, script], cwd=folder, capture_output=True, text=True)
                     self.assertEqual(done.returncode, 0, done.stderr)
-
-    def lacks(self, block, name):
-        found = importlib.util.find_spec(name)
-        # A folder of this name is found too, and is no package.
-        return f"import {name}" in block and not (found and found.origin)
 
 
 if __name__ == "__main__":
