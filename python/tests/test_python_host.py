@@ -119,7 +119,6 @@ class PythonHost(Project):
             ["resume", run],
             ["extend", run, "--trials", "+3"],
             ["retry", run],
-            ["enqueue", run, "x=1"],
             ["run", f"{run}.study/study.json", "--run", run],
             ["run", f"{run}.study/study.json", "--run", run, "--ensure"],
             ["run", run / "study.json"],
@@ -128,14 +127,18 @@ class PythonHost(Project):
             self.assertIn("cannot be retrained", self.refusal(*command))
         self.wallaby("weights", run, 1, "--files", self.root / "stored")
 
+        queued = self.call("enqueue", run, "x=0.5")
+        self.assertIn("repeating the `wallaby.run` call resumes the study", queued.stderr)
+        self.assertEqual(queued.returncode, 0)
+
         shutil.rmtree(f"{run}.study")
-        self.assert_rejected("repeat that call", ["resume", run])
+        self.assert_rejected("repeat the Python call", ["resume", run])
 
         wallaby.Study(run).enqueue(x=0.25)
         self.write("fixed", "")
         self.run_script(7, "retry")
         self.assertEqual(self.ends(), ["completed"] * 7)
-        self.assertIn(0.25, [row["config.x"] for row in self.json("trials", run)])
+        self.assertLessEqual({0.25, 0.5}, {row["config.x"] for row in self.json("trials", run)})
         # An ended study runs no trial.
         self.wallaby("resume", run)
 
@@ -148,7 +151,7 @@ class PythonHost(Project):
         address, token = server.stdout.readline().strip().split("/?token=")
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         before = self.stored_files()
-        bodies = {"resume": {}, "extend": {"trials": "+3"}, "retry": {}, "trials": {"config": {"x": 1}}}
+        bodies = {"resume": {}, "extend": {"trials": "+3"}, "retry": {}}
         for operation, body in bodies.items():
             url = f"{address}/api/v1/studies/{run.name}/{operation}"
             with self.assertRaises(urllib.error.HTTPError, msg=operation) as caught:
@@ -194,6 +197,24 @@ class PythonHost(Project):
         run = self.run_folder()
         self.assert_rejected("create the same loop again", ["resume", run], ["extend", run, "--trials", "+3"])
         with make_loop() as loop:
+            for trial in loop:
+                trial.tell(1)
+        self.assertEqual(self.ends(), ["completed"] * 3)
+
+    def test_a_moved_loop_fails_no_trial_and_continues_when_it_is_moved_back(self) -> None:
+        def make_loop(folder: pathlib.Path) -> wallaby.Loop:
+            return wallaby.Loop({"x": dict(low=0.0, high=1.0)}, "loss", trials=3, folder=folder)
+
+        runs, moved = self.project / "runs", self.project / "moved"
+        with make_loop(runs) as loop:
+            loop.ask().tell(1)
+            loop.ask()
+        runs.rename(moved)
+        with self.assertRaisesRegex(wallaby.StudyFailed, f"(?s)its code was in {runs}/.*move it back"):
+            with make_loop(moved) as loop:
+                loop.ask()
+        moved.rename(runs)
+        with make_loop(runs) as loop:
             for trial in loop:
                 trial.tell(1)
         self.assertEqual(self.ends(), ["completed"] * 3)

@@ -59,7 +59,7 @@ class Program(subprocess.Popen):
     exits; the next call resumes the study."""
 
     def __init__(self, arguments: list[str], stdout: Any, stderr: Any, variables: dict[str, str]):
-        environment = {**os.environ, "WALLABY_PYTHON": sys.executable, "WALLABY_FROM_PYTHON": "1", **variables}
+        environment = {**os.environ, "WALLABY_PYTHON": sys.executable, **variables}
         command = [program(), *arguments]
         super().__init__(command, stdout=stdout, stderr=stderr, env=environment, start_new_session=True)
         keeper = ["sh", "-c", _KEEPER, str(self.pid)]

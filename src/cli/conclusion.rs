@@ -18,8 +18,8 @@ use wallaby_core::unit::Failure;
 pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome {
     present(&run.folder, study, manner);
     let host = PythonHost::of_study(&study.creation, &run.folder.blobs());
-    let resume = resume_advice(host, run.folder.path());
-    report(&problem_lines(study, &run.folder.path().to_string_lossy(), host).join("\n"));
+    let resume = resume_advice(host.as_ref(), run.folder.path());
+    report(&problem_lines(study, &run.folder.path().to_string_lossy(), host.as_ref()).join("\n"));
     match &study.phase {
         Phase::Ended(Conclusion::Cancelled) => {
             report(&format!("{} was cancelled", run.folder.path().display()));

@@ -58,7 +58,7 @@ pub(super) fn foreground(
             let flags: Vec<_> = flags.into_iter().filter(|it| it.0).map(|it| it.1).collect();
             let error = restart_if_hung(error, &path, &flags);
             report(&error.to_string());
-            let resume = resume_advice(PythonHost::of_run(&folder), &path);
+            let resume = resume_advice(PythonHost::of_run(&folder).as_ref(), &path);
             if let Some(hint) = error.hint_with(&resume) {
                 report(&hint);
             }

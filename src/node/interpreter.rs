@@ -69,7 +69,7 @@ pub(super) fn versions(python: &Path, user: Option<u32>) -> Result<String, Error
     let problem = match (user, locate(python)) {
         (None, _) => format!("{failure}, {expected}"),
         // A private folder on PATH would turn this into "permission denied".
-        (Some(_), None) => format!("no such file, {expected}"),
+        (Some(_), None) => format!("no such file, {expected}, by absolute path or on PATH"),
         (Some(user), Some(file)) => {
             let mut access = AccessCheck::new(user);
             access.check_installation(&file);

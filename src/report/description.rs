@@ -74,7 +74,7 @@ impl<'a> Description<'a> {
         ];
         let heads = std::iter::once("problems").chain(std::iter::repeat(""));
         let host = PythonHost::of_recorded(self.recorded);
-        facts.extend(heads.zip(problem_lines(study, &self.recorded.title(), host)));
+        facts.extend(heads.zip(problem_lines(study, &self.recorded.title(), host.as_ref())));
         facts.extend(self.model_lines());
         facts.push(("search", self.search_text()));
         facts.extend(self.space_lines());

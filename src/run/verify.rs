@@ -146,7 +146,7 @@ impl Verifier {
         wanted: Option<Digest>,
         states: &Arc<BlobStore>,
     ) -> Result<Retraced, Error> {
-        if let Some(host) = self.host {
+        if let Some(host) = &self.host {
             host.require(&self.study.creation.spec.name, Purpose::Retrain)?;
         }
         let first = self.entries.first().map(|entry| &entry.record);

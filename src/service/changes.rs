@@ -174,7 +174,7 @@ fn resume_hint(study: &StudyRef) -> String {
         StudyRef::Local(path) => PythonHost::of_run(&RunFolder::at(path)),
         StudyRef::Cluster(_) => None,
     };
-    resume_advice(host, Path::new(&study.to_string()))
+    resume_advice(host.as_ref(), Path::new(&study.to_string()))
 }
 
 /// Whether the budget allows another trial. A full population never does, which is an error.

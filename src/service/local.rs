@@ -22,9 +22,6 @@ pub(super) const LOG_POLL: Duration = Duration::from_millis(250);
 
 pub(super) struct LocalStudy(pub(super) RunFolder);
 
-/// Set by the Python package for the processes that it starts.
-const FROM_PYTHON: &str = "WALLABY_FROM_PYTHON";
-
 impl LocalStudy {
     /// The Python process that must run the study for this change to take effect, unless it has
     /// started this one.
@@ -36,8 +33,8 @@ impl LocalStudy {
                 let has_ended = matches!(self.0.about(), Ok(Some(about)) if about.ended);
                 !has_ended || !orders::waiting(&self.0).is_empty()
             }
-            // `Study.enqueue` leaves the configuration for the next call of `wallaby.run`.
-            Change::Enqueue(..) => std::env::var_os(FROM_PYTHON).is_none(),
+            // The configuration waits for the next process that runs the study.
+            Change::Enqueue(..) => false,
             Change::Budget(..) | Change::Retry(_) => true,
         };
         if !needs_code {
@@ -46,7 +43,7 @@ impl LocalStudy {
         PythonHost::of_run(&self.0).filter(|host| !host.is_attached())
     }
 
-    fn needs_host(&self, host: PythonHost) -> Error {
+    fn needs_host(&self, host: &PythonHost) -> Error {
         host.error(&self.0.path().to_string_lossy(), Purpose::RunTrials)
     }
 }
@@ -106,7 +103,7 @@ impl StudyHandle for LocalStudy {
         folder.require()?;
         let missing_host = self.missing_host(&change);
         // A host that is running the study takes the order itself.
-        if let Some(host) = missing_host
+        if let Some(host) = &missing_host
             && folder.lock_to_read().is_ok()
         {
             return Err(self.needs_host(host));
@@ -122,7 +119,7 @@ impl StudyHandle for LocalStudy {
         };
         let given = orders::give(folder, &event)?;
         // The host has exited in the meantime, or another process holds the lock.
-        if let Some(host) = missing_host
+        if let Some(host) = &missing_host
             && !matches!(given, Given::Taken)
         {
             orders::withdraw(folder, &event);

@@ -1,7 +1,7 @@
 //! What went wrong in a study, for closing lines, `status` and `show`.
 
 use crate::format::text::listed;
-use crate::run::code::python_host::PythonHost;
+use crate::run::code::python_host::{HostKind, PythonHost};
 use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
@@ -19,14 +19,14 @@ pub(crate) fn failure_lines(groups: &[FailureGroup], study: &str) -> Vec<String>
 fn failure_lines_for(
     groups: &[FailureGroup],
     study: &str,
-    host: Option<PythonHost>,
+    host: Option<&PythonHost>,
 ) -> Vec<String> {
     let failed: usize = groups.iter().map(|group| group.trials.len()).sum();
     let (count, study) = (counted(failed as u64, "trial", "trials"), quoted(study));
-    let retry = match host {
+    let retry = match host.map(|host| host.kind) {
         None => format!("`wallaby retry {study}`"),
-        Some(PythonHost::Call) => "`retry()` of the study that `wallaby.run` returns".to_owned(),
-        Some(PythonHost::Loop) => "`loop.study.retry()`, while the loop runs,".to_owned(),
+        Some(HostKind::Call) => "`retry()` of the study that `wallaby.run` returns".to_owned(),
+        Some(HostKind::Loop) => "`loop.study.retry()`, while the loop has trials left,".to_owned(),
     };
     let head = (failed > 0).then(|| format!("{count} failed; {retry} runs failed trials again"));
     let lines = groups.iter().take(GROUPS_MAX).map(|FailureGroup { error, trials }| {
@@ -44,7 +44,7 @@ fn failure_lines_for(
 }
 
 /// Failures, warnings about the program, and repeated epochs.
-pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<PythonHost>) -> Vec<String> {
+pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost>) -> Vec<String> {
     if study.phase == Phase::Ended(Conclusion::Misread) {
         return Vec::new();
     }

@@ -29,8 +29,15 @@ const LOOP_SCRIPT: &str = "from wallaby.loop import pass_on\n";
 const LOOP_FUNCTION: &str = "pass_on";
 
 /// The Python process that a study's trials cannot run without.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PythonHost {
+    pub(crate) kind: HostKind,
+    /// Where the study has recorded its generated script, if it is no longer there.
+    missing_script: Option<PathBuf>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PythonHost {
+pub(crate) enum HostKind {
     /// A call of `wallaby.run`, whose trials are forks of the calling process.
     Call,
     /// A `wallaby.Loop`, which evaluates the trials itself.
@@ -84,47 +91,59 @@ impl PythonHost {
     }
 
     fn of_script(script: &str) -> Option<Self> {
-        if script.starts_with(CALL_HEADER) {
-            Some(Self::Call)
+        let kind = if script.starts_with(CALL_HEADER) {
+            HostKind::Call
         } else if script == LOOP_SCRIPT {
-            Some(Self::Loop)
+            HostKind::Loop
         } else {
-            None
+            return None;
+        };
+        Some(Self { kind, missing_script: None })
+    }
+
+    /// Whether the host has started this process, and can run its trials.
+    pub(crate) fn is_attached(&self) -> bool {
+        match self.kind {
+            // Its trials are forks, which need no script.
+            HostKind::Call => env::var_os("WALLABY_CALLER").is_some(),
+            HostKind::Loop => {
+                env::var_os("WALLABY_LOOP").is_some() && self.missing_script.is_none()
+            }
         }
     }
 
-    /// Whether the host has started this process, and so can run its trials.
-    pub(crate) fn is_attached(self) -> bool {
-        let socket = match self {
-            Self::Call => "WALLABY_CALLER",
-            Self::Loop => "WALLABY_LOOP",
-        };
-        env::var_os(socket).is_some()
-    }
-
     /// Fails unless the host is attached. `study` names the study in the message.
-    pub(crate) fn require(self, study: &str, purpose: Purpose) -> Result<(), Error> {
+    pub(crate) fn require(&self, study: &str, purpose: Purpose) -> Result<(), Error> {
         if self.is_attached() { Ok(()) } else { Err(self.error(study, purpose)) }
     }
 
-    pub(crate) fn error(self, study: &str, purpose: Purpose) -> Error {
-        let cause = match self {
-            Self::Call => "only the script or notebook that called `wallaby.run` has its code",
-            Self::Loop => "its trials are evaluated by a `wallaby.Loop`",
-        };
+    pub(crate) fn error(&self, study: &str, purpose: Purpose) -> Error {
         let action = match purpose {
             Purpose::RunTrials => "run trials",
             Purpose::Retrain => "be retrained",
             Purpose::Predict => "predict",
         };
-        let remedy = match (purpose, self) {
-            (Purpose::RunTrials, Self::Call) => {
+        if let Some(script) = &self.missing_script {
+            let message = format!(
+                "{study} cannot {action}: its code was in {}, which no longer exists; nothing was \
+                 changed\nif its folder was moved, move it back; if it was deleted, repeat the \
+                 Python call in its original place",
+                script.display()
+            );
+            return FolderError::NeedsPython { message }.into();
+        }
+        let cause = match self.kind {
+            HostKind::Call => "only the script or notebook that called `wallaby.run` has its code",
+            HostKind::Loop => "its trials are evaluated by a `wallaby.Loop`",
+        };
+        let remedy = match (purpose, self.kind) {
+            (Purpose::RunTrials, HostKind::Call) => {
                 "repeat that call to resume the study, with more `trials` or `epochs` to extend it; \
-                 the study that it returns has `retry()` and `enqueue()`"
+                 the study that it returns has `retry()`"
             }
-            (Purpose::RunTrials, Self::Loop) => {
+            (Purpose::RunTrials, HostKind::Loop) => {
                 "create the same loop again to resume the study, with more `trials` to extend it; \
-                 `loop.study` has `enqueue()`, and `retry()` while the loop runs"
+                 `loop.study.retry()` works while that loop has trials left"
             }
             (Purpose::Retrain, _) => {
                 "to verify or retrain trials, define the function or class in a file, and run a \
@@ -149,11 +168,11 @@ pub(crate) fn require_for_file(file: &StudyFile) -> Result<(), Error> {
 }
 
 /// What resumes a run, as the subject of "… resumes it".
-pub(crate) fn resume_advice(host: Option<PythonHost>, run: &Path) -> String {
-    match host {
+pub(crate) fn resume_advice(host: Option<&PythonHost>, run: &Path) -> String {
+    match host.map(|host| host.kind) {
         None => format!("`{}`", resume_command(run)),
-        Some(PythonHost::Call) => "repeating the `wallaby.run` call".to_owned(),
-        Some(PythonHost::Loop) => "creating the same `wallaby.Loop` again".to_owned(),
+        Some(HostKind::Call) => "repeating the `wallaby.run` call".to_owned(),
+        Some(HostKind::Loop) => "creating the same `wallaby.Loop` again".to_owned(),
     }
 }
 
@@ -179,9 +198,11 @@ impl GeneratedEntry {
 
     /// Only the host can write the script again.
     fn host_if_deleted(&self) -> Option<PythonHost> {
-        if self.folder.join(&self.script).parent()?.extension()? != "study" {
+        let script = self.folder.join(&self.script);
+        if script.parent()?.extension()? != "study" {
             return None;
         }
-        Some(if self.name == LOOP_FUNCTION { PythonHost::Loop } else { PythonHost::Call })
+        let kind = if self.name == LOOP_FUNCTION { HostKind::Loop } else { HostKind::Call };
+        Some(PythonHost { kind, missing_script: Some(script) })
     }
 }
