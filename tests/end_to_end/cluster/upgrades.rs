@@ -52,7 +52,9 @@ fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
         finished.complains(&format!("needs Wallaby 0.3 or later on every node: upgrade {nodes}\n"));
     };
     rejects("extend digits --trials +1 --lag 4", "node2, node3");
-    rejects("submit study.toml --set data.folds=3 --set data.partitions=3", "node2, node3");
+    let with_folds = cluster.sandbox.read("study.toml").replace("partitions = 4", "folds = 3");
+    cluster.sandbox.write("folds.toml", with_folds);
+    rejects("submit folds.toml", "node2, node3");
     // Protocol 2 is enough for this one.
     rejects("submit study.toml --set objective.keep=2", "node2");
 }
