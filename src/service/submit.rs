@@ -82,6 +82,14 @@ impl Service {
                            nested or dynamic space";
             require_protocol(client, feature, 3)?;
         }
+        // The request would be encoded in format 2, which drops these before the leader sees them.
+        // Programs and `objective.epoch` imply `keep`.
+        let needs_format_3 = spec.keep.is_some() || spec.budget.trial_timeout_seconds.is_some();
+        if needs_format_3 && stored.is_empty() {
+            let feature = "a study with a program, objective.epoch, objective.keep or \
+                           budget.trial_timeout";
+            require_protocol(client, feature, 2)?;
+        }
         // A log of this very command would differ each time.
         let private =
             [&*client.config().secret_file, Path::new("/dev/stdout"), Path::new("/dev/stderr")];

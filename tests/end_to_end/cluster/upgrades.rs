@@ -55,8 +55,11 @@ fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
     let with_folds = cluster.sandbox.read("study.toml").replace("partitions = 4", "folds = 3");
     cluster.sandbox.write("folds.toml", with_folds);
     rejects("submit folds.toml", "node2, node3");
-    // Protocol 2 is enough for this one.
-    rejects("submit study.toml --set objective.keep=2", "node2");
+    // Protocol 2 is enough for these. The leader checks the last one, and the client the others.
+    for key in ["objective.keep=2", "objective.epoch=last", "budget.trial_timeout=1h"] {
+        rejects(&format!("submit study.toml --set {key}"), "node2");
+    }
+    rejects("extend digits --trials +1 --trial-timeout 1h", "node2");
 }
 
 #[test]
