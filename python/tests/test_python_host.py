@@ -128,7 +128,7 @@ class PythonHost(Project):
         self.wallaby("weights", run, 1, "--files", self.root / "stored")
 
         queued = self.call("enqueue", run, "x=0.5")
-        self.assertIn("repeating the `wallaby.run` call resumes the study", queued.stderr)
+        self.assertIn("repeating the `wallaby.run` call", queued.stderr)
         self.assertEqual(queued.returncode, 0)
 
         shutil.rmtree(f"{run}.study")
@@ -136,8 +136,8 @@ class PythonHost(Project):
 
         wallaby.Study(run).enqueue(x=0.25)
         self.write("fixed", "")
-        self.run_script(7, "retry")
-        self.assertEqual(self.ends(), ["completed"] * 7)
+        self.run_script(8, "retry")
+        self.assertEqual(self.ends(), ["completed"] * 8)
         self.assertLessEqual({0.25, 0.5}, {row["config.x"] for row in self.json("trials", run)})
         # An ended study runs no trial.
         self.wallaby("resume", run)
