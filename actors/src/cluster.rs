@@ -15,3 +15,10 @@ mod transport;
 pub mod upgrade;
 
 pub use identity::IdentityError;
+
+use wallaby_core::encoding::Format;
+
+/// The format of records and messages in a protocol version.
+pub fn format_of(version: u32) -> Format {
+    if version < 2 { Format::V2 } else { Format::V3 }
+}

@@ -1,6 +1,7 @@
 //! Who is in the cluster, as gossip tells: numbers, names, addresses. A hint, never authority. Nodes
 //! of another cluster with the same secret are not in it.
 
+use crate::cluster::format_of;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -10,7 +11,7 @@ use wallaby_core::cluster::{Belonging, ClusterId, Life};
 use wallaby_core::encoding::Format;
 use wallaby_core::ids::NodeId;
 use wallaby_links::gossip::{Change, Member};
-use wallaby_links::protocol::{Protocols, format_of};
+use wallaby_links::protocol::Protocols;
 
 /// The keys of what nodes gossip about themselves.
 pub(crate) mod keys {

@@ -7,8 +7,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use thiserror::Error;
 use tokio::sync::watch;
 use wallaby_core::cluster::{Catalog, CatalogError, ClusterRecord, StudyId, Superseded};
-use wallaby_core::ids::{NodeId, Seq, Term};
-use wallaby_core::record::{self, DecodeError, Entry};
+use wallaby_core::ids::{Seq, Term};
+use wallaby_core::record::{DecodeError, Entry};
 
 /// Records that are folded at a time; readers come in between.
 const BATCH: usize = 4096;
@@ -44,18 +44,6 @@ pub fn entries_of(study: StudyId, records: &[Record]) -> Result<Vec<Entry>, Hist
         Err(error) => Some(Err(error)),
     });
     of_study.collect()
-}
-
-/// The records of a journal that tells of one study, whose data lies on `node`.
-pub fn journal_of(entries: &[Entry], node: NodeId) -> Vec<Vec<u8>> {
-    let study = StudyId(0);
-    let record = |entry: &Entry| ClusterRecord::Study { study, entry: entry.clone() }.encode();
-    let mut records: Vec<Vec<u8>> = entries.iter().map(record).collect();
-    if let Some(record::Record::StudyCreated(creation)) = entries.first().map(|it| &it.record) {
-        let placement = vec![vec![node]; creation.manifest.partitions.len()];
-        records.insert(1, ClusterRecord::Placed { study, placement }.encode());
-    }
-    records
 }
 
 fn decode((seq, bytes): &Record) -> Result<ClusterRecord, HistoryError> {

@@ -5,18 +5,14 @@
 //! decide; no handler decides or blocks. [`node`] is a node alone, [`cluster`] one among others. See
 //! `ARCHITECTURE.md`.
 
-pub mod blobs;
-mod chance;
 pub mod clock;
 pub mod cluster;
 mod counters;
 mod directory;
-pub mod exchange;
 pub mod fault;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod history;
-pub mod journal;
 mod lead;
 mod leading;
 mod logs;
@@ -25,7 +21,6 @@ pub mod memory;
 pub mod node;
 mod origins;
 pub mod pieces;
-pub mod private;
 mod scheduler;
 mod supervisor;
 pub mod trainer;
@@ -34,7 +29,8 @@ pub mod workbench;
 mod workbenches;
 
 pub use lead::Unanswered;
+pub use wallaby_blobs as blobs;
+pub use wallaby_blobs::exchange;
+pub use wallaby_journal as journal;
+pub use wallaby_util::private;
 pub use workbenches::MakeBench;
-
-#[cfg(test)]
-mod test_disk;

@@ -2,6 +2,7 @@
 //! Turns the order to start a unit into a result or a failure, on the calling thread.
 
 mod checkpoints;
+mod format1;
 mod inputs;
 
 use crate::blobs::{BlobError, BlobStore};

@@ -7,7 +7,6 @@
 use http::HeaderMap;
 use std::fmt;
 use std::sync::LazyLock;
-use wallaby_core::encoding::Format;
 
 /// The header with the oldest version of the sender. Peers of protocol 1 read nothing else.
 pub const OLDEST_HEADER: &str = "wallaby-protocol";
@@ -75,11 +74,6 @@ pub fn negotiate(headers: &HeaderMap) -> Result<u32, String> {
     let theirs = Protocols::parse(header(OLDEST_HEADER), header(NEWEST_HEADER));
     let theirs = theirs.ok_or("no protocol version")?;
     Protocols::own().agree(theirs).ok_or_else(|| theirs.to_string())
-}
-
-/// The format of records and messages in a protocol version.
-pub fn format_of(version: u32) -> Format {
-    if version < 2 { Format::V2 } else { Format::V3 }
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! The data of a unit: a partition, or shards. What is missing or corrupt is restored from its source.
 
-use super::{Workbench, storage_failure};
+use super::{Workbench, format1, storage_failure};
 use crate::blobs::BlobError;
-use crate::journal::format1;
 use crate::memory::Rows;
 use std::fs::File;
 use std::io::BufReader;

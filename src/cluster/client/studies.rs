@@ -14,6 +14,7 @@ use wallaby_actors::cluster::api_types::{
     BLOB_FROM_HEADER, Created, Holder, LogPart, PlanAnswer, PlanRequest, PriorityBody, RunningInfo,
     StudyInfo, WebhookTold,
 };
+use wallaby_actors::cluster::format_of;
 use wallaby_core::cluster::label::LabelChange;
 use wallaby_core::encoding::{Versioned, encode};
 use wallaby_core::ids::Digest;
@@ -22,7 +23,7 @@ use wallaby_core::record::{Creation, Entry};
 use wallaby_core::spec::Budget;
 use wallaby_core::value::Config;
 use wallaby_links::peers::LinkError;
-use wallaby_links::protocol::{Protocols, format_of};
+use wallaby_links::protocol::Protocols;
 
 /// How long a transfer may stand still.
 pub(super) const IDLE: Duration = Duration::from_secs(20);

@@ -10,7 +10,7 @@ use wallaby_links::peers::{LinkError, Peers};
 
 use super::line::{self, Lines};
 use super::manager::Note;
-use crate::chance;
+use wallaby_util::jitter;
 
 /// How long a connection may take, and its session after that.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
@@ -52,7 +52,7 @@ impl Dialler {
                 }
                 Err(error) => self.complain(&error, &mut complained),
             }
-            wait = pause + chance::up_to(pause);
+            wait = pause + jitter::up_to(pause);
             pause = (2 * pause).min(PAUSE_MAX);
         }
     }

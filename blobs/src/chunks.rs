@@ -1,0 +1,209 @@
+//! The files in `chunks/`, which large checkpoints share. Each stays while a stored recipe, a reader
+//! or a writer refers to it. A node also caches those that several checkpoints had, such as a frozen
+//! backbone, for the trial's return.
+
+use super::error::BlobError;
+use super::files::{UNFINISHED, sync_folder, write_file};
+use super::recipe::Chunk;
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use wallaby_core::ids::Digest;
+use wallaby_util::private;
+
+#[derive(Debug, Default)]
+struct Usage {
+    references: u32,
+    is_durable: bool,
+    /// How many checkpoints have had it.
+    recipes: u32,
+}
+
+/// The chunks that nothing refers to, and that stay nevertheless.
+#[derive(Debug, Default)]
+struct Cache {
+    is_enabled: bool,
+    /// The oldest first. Some may be in use again.
+    chunks: VecDeque<Chunk>,
+    /// Twice the largest checkpoint so far.
+    bytes_max: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Chunks {
+    folder: PathBuf,
+    /// False if another process may have the store open: then no file is removed.
+    is_owner: bool,
+    usage: Mutex<BTreeMap<Digest, Usage>>,
+    /// Locked before `usage`.
+    cache: Mutex<Cache>,
+    writes: AtomicU64,
+}
+
+impl Chunks {
+    pub(super) fn new(root: &Path, is_owner: bool) -> Arc<Self> {
+        let (usage, cache, writes) = Default::default();
+        Arc::new(Self { folder: root.join("chunks"), is_owner, usage, cache, writes })
+    }
+
+    fn usage(&self) -> MutexGuard<'_, BTreeMap<Digest, Usage>> {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn path(&self, digest: &Digest) -> PathBuf {
+        self.folder.join(digest.to_string())
+    }
+
+    pub(super) fn retain(&self, chunks: &[Chunk]) {
+        let mut usage = self.usage();
+        chunks.iter().for_each(|chunk| usage.entry(chunk.digest).or_default().references += 1);
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn enable_cache(&self) {
+        self.cache().is_enabled = true;
+    }
+
+    /// Retains the chunks of a stored checkpoint.
+    pub(super) fn add_recipe(&self, chunks: &[Chunk]) {
+        self.retain(chunks);
+        let (mut cache, mut usage) = (self.cache(), self.usage());
+        cache.bytes_max = cache.bytes_max.max(2 * chunks.iter().map(|it| it.bytes).sum::<u64>());
+        chunks.iter().for_each(|chunk| usage.entry(chunk.digest).or_default().recipes += 1);
+    }
+
+    /// Removes or caches the chunks that nothing else refers to.
+    pub(super) fn release(&self, chunks: &[Chunk]) {
+        let mut cache = self.cache();
+        cache.chunks.retain(|it| self.usage().get(&it.digest).is_some_and(|it| it.references == 0));
+        for chunk in chunks {
+            let mut usage = self.usage();
+            let Some(known) = usage.get_mut(&chunk.digest) else { continue };
+            known.references -= 1;
+            if known.references == 0 && known.recipes > 1 && cache.is_enabled {
+                cache.chunks.push_back(*chunk);
+            } else if known.references == 0 {
+                usage.remove(&chunk.digest);
+                self.discard(&chunk.digest);
+            }
+        }
+        let bytes_max = cache.bytes_max;
+        self.shrink(&mut cache, bytes_max);
+    }
+
+    /// Whether there was anything in it.
+    pub(super) fn clear_cache(&self) -> bool {
+        let mut cache = self.cache();
+        let had_chunks = !cache.chunks.is_empty();
+        self.shrink(&mut cache, 0);
+        had_chunks
+    }
+
+    pub(super) fn has_cached(&self) -> bool {
+        !self.cache().chunks.is_empty()
+    }
+
+    fn shrink(&self, cache: &mut Cache, bytes_max: u64) {
+        let mut bytes: u64 = cache.chunks.iter().map(|chunk| chunk.bytes).sum();
+        while bytes > bytes_max
+            && let Some(chunk) = cache.chunks.pop_front()
+        {
+            bytes -= chunk.bytes;
+            let mut usage = self.usage();
+            if usage.get(&chunk.digest).is_some_and(|it| it.references == 0) {
+                usage.remove(&chunk.digest);
+                self.discard(&chunk.digest);
+            }
+        }
+    }
+
+    pub(super) fn discard(&self, digest: &Digest) {
+        if self.is_owner {
+            // What stays is swept at the next opening.
+            let _ = fs::remove_file(self.path(digest));
+        }
+    }
+
+    fn files(&self) -> impl Iterator<Item = fs::DirEntry> {
+        fs::read_dir(&self.folder).into_iter().flatten().flatten()
+    }
+
+    /// Removes what a crash has left without a recipe.
+    pub(super) fn sweep(&self) {
+        for file in self.files().filter(|_| self.is_owner) {
+            let digest = file.file_name().to_str().and_then(Digest::from_hex);
+            if digest.is_none_or(|digest| !self.usage().contains_key(&digest)) {
+                let _ = fs::remove_file(file.path());
+            }
+        }
+    }
+
+    pub(super) fn bytes_used(&self) -> u64 {
+        self.files().filter_map(|file| file.metadata().ok()).map(|it| it.len()).sum()
+    }
+
+    /// Does not verify it.
+    pub(super) fn contains(&self, chunk: &Chunk) -> bool {
+        fs::metadata(self.path(&chunk.digest)).is_ok_and(|it| it.len() == chunk.bytes)
+    }
+
+    /// Stores a chunk that is retained, unless it is there and intact.
+    pub(super) fn write(&self, digest: &Digest, bytes: &[u8]) -> Result<(), BlobError> {
+        let path = self.path(digest);
+        if fs::read(&path).is_ok_and(|stored| stored == bytes) {
+            return Ok(());
+        }
+        let aside = self.folder.join(format!("{UNFINISHED}{}", self.writes.fetch_add(1, Relaxed)));
+        let written = private::create_folder(&self.folder)
+            .and_then(|()| write_file(&aside, bytes, false))
+            .and_then(|()| fs::rename(&aside, &path));
+        self.usage().entry(*digest).and_modify(|usage| usage.is_durable = false);
+        written.map_err(|error| {
+            let _ = fs::remove_file(&aside);
+            BlobError::from_io(&path, error)
+        })
+    }
+
+    pub(super) fn make_durable(&self, chunks: &[Chunk]) -> Result<(), BlobError> {
+        for Chunk { digest, .. } in chunks {
+            if self.usage().get(digest).is_some_and(|usage| usage.is_durable) {
+                continue;
+            }
+            let path = self.path(digest);
+            let synced = File::open(&path).and_then(|file| file.sync_all());
+            synced.map_err(|error| BlobError::from_io(&path, error))?;
+            self.usage().entry(*digest).and_modify(|usage| usage.is_durable = true);
+        }
+        self.folder.ancestors().take(2).try_for_each(sync_folder)
+    }
+}
+
+/// Keeps chunks on disk until it is dropped.
+#[derive(Debug)]
+pub(super) struct Pins {
+    pub(super) store: Arc<Chunks>,
+    pub(super) chunks: Vec<Chunk>,
+}
+
+impl Pins {
+    pub(super) fn new(store: &Arc<Chunks>, chunks: Vec<Chunk>) -> Self {
+        store.retain(&chunks);
+        Self { store: Arc::clone(store), chunks }
+    }
+
+    pub(super) fn push(&mut self, chunk: Chunk) {
+        self.store.retain(&[chunk]);
+        self.chunks.push(chunk);
+    }
+}
+
+impl Drop for Pins {
+    fn drop(&mut self) {
+        self.store.release(&self.chunks);
+    }
+}

@@ -1,0 +1,135 @@
+//! The bytes of a blob on their way out, as the body of a request or an answer. Reads one part
+//! ahead where blocking is allowed, so at most two parts are in memory, whatever the blob's size.
+
+use crate::Buffer;
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::task::JoinHandle;
+
+/// How much is read at once, if there is memory for it.
+pub(super) const PART_BYTES: usize = 512 << 10;
+
+type Source = Box<dyn Read + Send>;
+
+/// The next bytes of a blob.
+pub(super) struct FileBody {
+    /// The part that is being read, and the file after it; `None` at the end and after an error.
+    reading: Option<JoinHandle<io::Result<(Source, Bytes)>>>,
+    /// Bytes that are not handed out yet.
+    left: u64,
+    /// The memory for its parts; without it they are as large as they can be.
+    buffer: Option<Buffer>,
+}
+
+impl FileBody {
+    /// The next `left` bytes of `source`. From within a runtime only.
+    pub(super) fn new(
+        source: impl Read + Send + 'static,
+        left: u64,
+        buffer: Option<Buffer>,
+    ) -> Self {
+        let mut body = Self { reading: None, left, buffer };
+        if left > 0 {
+            body.reading = Some(read(Box::new(source), body.next_part()));
+        }
+        body
+    }
+
+    /// How many bytes are to be read next.
+    fn next_part(&self) -> u64 {
+        let most = self.buffer.as_ref().map_or(PART_BYTES, |buffer| buffer.part_bytes(PART_BYTES));
+        self.left.min(most as u64)
+    }
+}
+
+impl Body for FileBody {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let Some(reading) = &mut self.reading else { return Poll::Ready(None) };
+        let read_out = ready!(Pin::new(reading).poll(context));
+        self.reading = None;
+        let (file, part) = match read_out.unwrap_or_else(|gone| Err(io::Error::other(gone))) {
+            Ok(read_out) => read_out,
+            Err(error) => return Poll::Ready(Some(Err(error))),
+        };
+        let bytes = part.len() as u64;
+        self.left = self.left.saturating_sub(bytes);
+        if self.left > 0 {
+            self.reading = Some(read(file, self.next_part()));
+        }
+        Poll::Ready(Some(Ok(Frame::data(part))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.left == 0
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.left)
+    }
+}
+
+/// A file of `length` bytes as the body of a request.
+pub fn file_body(file: File, length: u64) -> impl Body<Data = Bytes, Error = io::Error> + Send {
+    FileBody::new(file, length, None)
+}
+
+/// Reads the next `wanted` bytes.
+fn read(mut file: Source, wanted: u64) -> JoinHandle<io::Result<(Source, Bytes)>> {
+    tokio::task::spawn_blocking(move || {
+        let mut part = Vec::with_capacity(wanted as usize);
+        (&mut file).take(wanted).read_to_end(&mut part)?;
+        if (part.len() as u64) < wanted {
+            return Err(io::Error::new(ErrorKind::UnexpectedEof, "the blob file was truncated"));
+        }
+        Ok((file, Bytes::from(part)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body_util::BodyExt as _;
+    use std::io::{Seek, Write};
+
+    fn file_of(bytes: &[u8]) -> File {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(bytes).unwrap();
+        file.rewind().unwrap();
+        file
+    }
+
+    #[tokio::test]
+    async fn a_file_goes_out_in_parts_of_bounded_size() {
+        let bytes: Vec<u8> = (0..3_000_000_u32).map(|place| (place % 251) as u8).collect();
+        for from in [0, 1, 2_999_999] {
+            let length = bytes.len() as u64;
+            let mut body = FileBody::new(file_of(&bytes[from as usize..]), length - from, None);
+            assert_eq!(body.size_hint().exact(), Some(length - from));
+            let mut sent = Vec::new();
+            while let Some(frame) = body.frame().await {
+                let part = frame.unwrap().into_data().unwrap();
+                assert!((1..=PART_BYTES).contains(&part.len()));
+                sent.extend_from_slice(&part);
+            }
+            assert!(body.is_end_stream());
+            assert_eq!(sent, bytes[from as usize..]);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_file_that_became_shorter_is_an_error_and_not_an_end() {
+        let body = FileBody::new(file_of(b"four"), 5, None);
+        let error = body.collect().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::UnexpectedEof);
+    }
+}

@@ -1,0 +1,107 @@
+//! Fetches a blob that its source stores as chunks: only those that this node lacks.
+
+use super::super::announced::BLOB_BYTES_MAX;
+use super::super::routes::LIMIT;
+use super::super::sink::blocking;
+use super::{Pulled, Transfer, refused};
+use crate::{BlobError, Chunk, Recipe};
+use bytes::{Bytes, BytesMut};
+use http::Method;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Enough for the largest blob.
+const RECIPE_BYTES_MAX: usize = 96 << 20;
+
+/// Adds frames to `buffer` until it has `bytes`, or the body ends.
+async fn fill(
+    buffer: &mut BytesMut,
+    body: &mut Incoming,
+    bytes: usize,
+    patience: Duration,
+) -> Result<(), String> {
+    while buffer.len() < bytes {
+        match timeout(patience, body.frame()).await {
+            Err(_) => return Err(format!("sent nothing for {patience:?}")),
+            Ok(None) => break,
+            Ok(Some(Err(error))) => return Err(format!("was interrupted: {error}")),
+            Ok(Some(Ok(frame))) => buffer.extend_from_slice(&frame.into_data().unwrap_or_default()),
+        }
+    }
+    Ok(())
+}
+
+impl Transfer<'_> {
+    /// `body` is the blob's recipe.
+    pub(super) async fn take_chunks(
+        &mut self,
+        place: usize,
+        mut body: Incoming,
+    ) -> Result<Pulled, BlobError> {
+        let mut text = BytesMut::new();
+        if let Err(why) = fill(&mut text, &mut body, RECIPE_BYTES_MAX, self.patience()).await {
+            return Ok(Pulled::Stopped(why));
+        }
+        let Some(recipe) = Recipe::decode(&text).filter(|it| it.bytes() <= BLOB_BYTES_MAX) else {
+            return Ok(Pulled::Never("sent an invalid list of chunks".to_owned()));
+        };
+        let (digest, durable, recipe) = (self.order.digest, self.order.durable, Arc::new(recipe));
+        let owned = || (Arc::clone(&self.exchange.blobs), Arc::clone(&recipe));
+        let [(blobs, listed), (store, whole)] = [owned(), owned()];
+        let missing = blocking(move || Ok(blobs.begin_chunks(digest, &listed))).await?;
+        for run in missing.chunk_by(|(offset, chunk), (next, _)| offset + chunk.bytes == *next) {
+            if let Some(stopped) = self.take_run(place, run).await? {
+                return Ok(stopped);
+            }
+        }
+        match blocking(move || store.finish_chunks(digest, &whole, durable)).await {
+            Ok(_) => Ok(Pulled::Chunked(self.taken)),
+            Err(error @ BlobError::Mismatch { .. }) => {
+                Ok(Pulled::Never(format!("sent corrupt data: {error}")))
+            }
+            Err(error @ BlobError::Damaged { .. }) => {
+                // Dropping the corrupt chunks is progress: the next round fetches them.
+                self.taken += 1;
+                Ok(Pulled::Stopped(error.to_string()))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Fetches consecutive chunks in one request; `None` if all came.
+    async fn take_run(
+        &mut self,
+        place: usize,
+        run: &[(u64, Chunk)],
+    ) -> Result<Option<Pulled>, BlobError> {
+        let peers = self.exchange.peers.as_ref().expect("a peer has sent the recipe");
+        let (address, patience) = (&self.sources[place].address, self.patience());
+        let bytes: u64 = run.iter().map(|(_, chunk)| chunk.bytes).sum();
+        let headers = [("range", format!("bytes={}-", run[0].0)), (LIMIT, bytes.to_string())];
+        let path = format!("/v1/blobs/{}", self.order.digest);
+        let opened = peers.open(address, Method::GET, &path, &headers, Bytes::new(), patience);
+        let (mut body, mut buffer) = match opened.await {
+            Ok(answer) => (answer.into_body(), BytesMut::new()),
+            Err(error) => return Ok(Some(refused(&error))),
+        };
+        for &(_, Chunk { digest, bytes }) in run {
+            let filled = fill(&mut buffer, &mut body, bytes as usize, patience).await;
+            if filled.is_err() || buffer.len() < bytes as usize {
+                let why = filled.err().unwrap_or_else(|| "ended too early".to_owned());
+                return Ok(Some(Pulled::Stopped(why)));
+            }
+            let (data, blobs) = (buffer.split_to(bytes as usize), Arc::clone(&self.exchange.blobs));
+            match blocking(move || blobs.put_chunk(digest, &data)).await {
+                Err(error @ BlobError::Mismatch { .. }) => {
+                    return Ok(Some(Pulled::Never(format!("sent corrupt data: {error}"))));
+                }
+                stored => stored?,
+            }
+            self.taken += bytes;
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,359 @@
+//! The blobs of one node: partitions and checkpoints under the digest of their bytes.
+//! Owns a folder; never knows what a blob means, nor where else it lies.
+//!
+//! A blob is written aside and renamed, so under a digest there is a whole blob or none. All
+//! calls read or write files: from a task, call them where blocking is allowed.
+//!
+//! A blob is a file, a recipe of shared chunks (large checkpoints), or a link to a user's shard.
+//! [`exchange`] transfers blobs between nodes.
+
+mod buffers;
+mod chunks;
+mod error;
+pub mod exchange;
+mod files;
+mod reader;
+mod recipe;
+mod stamps;
+mod streaming;
+mod unfinished;
+
+pub(crate) use buffers::Buffer;
+pub use error::BlobError;
+pub use reader::BlobReader;
+pub(crate) use recipe::{Chunk, Recipe};
+pub use unfinished::Unfinished;
+
+use buffers::Buffers;
+use chunks::{Chunks, Pins};
+use files::Files;
+use stamps::Stamps;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use wallaby_core::ids::{Digest, Stamp};
+
+/// Memory for blobs on their way unless it is said otherwise: enough for eight in large parts each
+/// way.
+const BUFFER_BYTES: usize = 32 << 20;
+
+/// A content-addressed store in one folder, for one process at a time; share it by `Arc`.
+#[derive(Debug)]
+pub struct BlobStore {
+    files: Files,
+    chunks: Arc<Chunks>,
+    /// Keeps what has come of blobs that arrive as chunks.
+    incoming: Mutex<BTreeMap<Digest, Pins>>,
+    /// What is being written so that it can be gone on with.
+    under_way: Mutex<BTreeSet<Digest>>,
+    /// Held by whoever removes a blob, so that none is removed that has just come anew.
+    stamps: Mutex<Stamps>,
+    buffers: Arc<Buffers>,
+}
+
+impl BlobStore {
+    /// Opens the store in `folder`, or creates it. What a crash left half-written is removed.
+    ///
+    /// # Errors
+    /// `Full` or `Storage` if the folder cannot be created, read or cleaned.
+    pub fn open(folder: &Path) -> Result<Self, BlobError> {
+        let store = Self::new(Files::open(folder)?, Chunks::new(folder, true));
+        for digest in store.list()? {
+            match store.recipe(&digest) {
+                Ok(recipe) => store.chunks.retain(&recipe.0),
+                Err(BlobError::Missing { .. }) => {}
+                Err(BlobError::Damaged { .. }) => drop(store.files.remove_recipe(&digest)),
+                Err(error) => return Err(error),
+            }
+        }
+        store.chunks.sweep();
+        Ok(store)
+    }
+
+    /// The store in `folder` for reading, while another process may have it open.
+    pub fn look(folder: &Path) -> Self {
+        Self::new(Files::at(folder), Chunks::new(folder, false))
+    }
+
+    fn new(files: Files, chunks: Arc<Chunks>) -> Self {
+        let (incoming, under_way, stamps) = Default::default();
+        let buffers = Arc::new(Buffers::new(BUFFER_BYTES));
+        Self { files, chunks, incoming, under_way, stamps, buffers }
+    }
+
+    /// Whether the store in `folder`, which another process may have open, has a blob.
+    pub fn exists_in(folder: &Path, digest: &Digest) -> bool {
+        Self::look(folder).contains(digest)
+    }
+
+    /// The same store, with so many bytes of memory for all blobs that come to it bit by bit, or go.
+    pub fn with_buffers(self, bytes: u64) -> Self {
+        let buffers = Arc::new(Buffers::new(usize::try_from(bytes).unwrap_or(usize::MAX)));
+        Self { buffers, ..self }
+    }
+
+    /// The same store, which keeps the unchanged parts of removed checkpoints for later ones.
+    pub fn with_chunk_cache(self) -> Self {
+        self.chunks.enable_cache();
+        self
+    }
+
+    /// Memory for one more blob on its way.
+    pub(crate) fn buffer(&self) -> Buffer {
+        Buffer::new(&self.buffers)
+    }
+
+    /// Stores bytes and returns their digest. A blob that is there already is not written again,
+    /// unless it is damaged. With `durable` it survives a loss of power once this returns, also
+    /// if it was stored without before.
+    ///
+    /// # Errors
+    /// `Full` or `Storage`; there is then no blob, or the one that was there before.
+    pub fn put(&self, bytes: impl AsRef<[u8]>, durable: bool) -> Result<Digest, BlobError> {
+        let bytes = bytes.as_ref();
+        let digest = Digest::of(bytes);
+        // Before it is there: from now on no earlier order removes it.
+        self.stamps().renew(digest);
+        if !self.files.holds(&digest, bytes)? {
+            let written = self.files.write(&digest, bytes, durable);
+            if matches!(written, Err(BlobError::Full { .. })) && self.clear_unfinished()? {
+                self.files.write(&digest, bytes, durable)?;
+            } else {
+                written?;
+            }
+        } else if durable {
+            self.files.make_durable(&digest)?;
+        }
+        Ok(digest)
+    }
+
+    /// Stores a file as it is, without holding it in memory; it survives a loss of power.
+    ///
+    /// # Errors
+    /// `Damaged` if its bytes have another digest, `Full` or `Storage`.
+    pub fn put_file(self: &Arc<Self>, path: &Path, digest: Digest) -> Result<(), BlobError> {
+        let read = |source| BlobError::Storage { path: path.to_owned(), source };
+        let mut file = File::open(path).map_err(read)?;
+        let (mut blob, mut piece) = (self.begin_aside(digest)?, vec![0; 1 << 18]);
+        loop {
+            match file.read(&mut piece).map_err(read)? {
+                0 => return blob.finish(true).map(drop),
+                length => blob.write(&piece[..length])?,
+            }
+        }
+    }
+
+    /// Makes a file elsewhere a blob without copying it. The store never changes or removes that file,
+    /// and a reader must expect that another process has.
+    ///
+    /// # Errors
+    /// `Full` or `Storage`.
+    pub fn link(&self, path: &Path, digest: Digest) -> Result<(), BlobError> {
+        let target = path.canonicalize().map_err(|error| BlobError::from_io(path, error))?;
+        let mut stamps = self.stamps();
+        stamps.renew(digest);
+        let own = self.path(&digest);
+        let is_stored = own.is_file() && !own.is_symlink();
+        if is_stored || self.target(&digest).is_some_and(|it| it == target) {
+            return Ok(());
+        }
+        self.files.link(&digest, &target)
+    }
+
+    /// The file that a blob links to, if it is a link.
+    pub fn target(&self, digest: &Digest) -> Option<PathBuf> {
+        std::fs::read_link(self.path(digest)).ok()
+    }
+
+    /// The bytes of a blob, verified.
+    ///
+    /// # Errors
+    /// `Missing` if it is not here, `Damaged` if its bytes have another digest, `Storage`.
+    pub fn get(&self, digest: &Digest) -> Result<Vec<u8>, BlobError> {
+        let mut bytes = Vec::with_capacity(self.len(digest)? as usize);
+        self.copy_to(digest, &mut bytes, self.folder()).map(|_| bytes)
+    }
+
+    /// Whether a blob is here with the bytes that it should have; holds only a part in memory.
+    ///
+    /// # Errors
+    /// `Storage`.
+    pub fn is_whole(&self, digest: &Digest) -> Result<bool, BlobError> {
+        match self.copy_to(digest, &mut std::io::sink(), self.folder()) {
+            Err(BlobError::Missing { .. } | BlobError::Damaged { .. }) => Ok(false),
+            copied => copied.map(|_| true),
+        }
+    }
+
+    /// Opens a partition's file for random access, and returns its length in bytes. Nothing is
+    /// verified. A checkpoint may have no file: see [`BlobStore::reader`].
+    ///
+    /// # Errors
+    /// `Missing` if it is not here, `Storage`.
+    pub fn open_read(&self, digest: &Digest) -> Result<(File, u64), BlobError> {
+        self.files.open_read(digest)
+    }
+
+    /// The length in bytes of a blob. Does not verify it.
+    ///
+    /// # Errors
+    /// `Missing` if it is not here, `Storage`.
+    pub fn len(&self, digest: &Digest) -> Result<u64, BlobError> {
+        match self.files.length(digest) {
+            Err(BlobError::Missing { .. }) => self.recipe(digest).map(|recipe| recipe.bytes()),
+            length => length,
+        }
+    }
+
+    /// Lets a blob that is here survive a loss of power. Does not verify it.
+    ///
+    /// # Errors
+    /// `Missing` if it is not here, `Storage`.
+    pub fn make_durable(&self, digest: &Digest) -> Result<(), BlobError> {
+        if let Ok(recipe) = self.recipe(digest) {
+            self.chunks.make_durable(&Pins::new(&self.chunks, recipe.0).chunks)?;
+        }
+        self.files.make_durable(digest)
+    }
+
+    /// Begins to write a blob whose bytes come bit by bit, or goes on with what an earlier begin
+    /// since the opening left: then [`Unfinished::length`] is not 0. One at a time for a digest.
+    ///
+    /// # Errors
+    /// `Busy` if somebody is at it, `Full` or `Storage`.
+    pub fn begin(self: &Arc<Self>, digest: Digest) -> Result<Unfinished, BlobError> {
+        Unfinished::resume(Arc::clone(self), digest)
+    }
+
+    /// As [`BlobStore::begin`], but always anew, several at once if need be, and nothing stays of
+    /// one that does not come to its end.
+    ///
+    /// # Errors
+    /// `Full` or `Storage`.
+    pub fn begin_aside(self: &Arc<Self>, digest: Digest) -> Result<Unfinished, BlobError> {
+        Unfinished::aside(Arc::clone(self), digest)
+    }
+
+    /// Removes a blob, and what there is of it if it is unfinished and nobody is at it; returns
+    /// whether it was here.
+    ///
+    /// # Errors
+    /// `Storage` if it is here and cannot be removed.
+    pub fn remove(&self, digest: &Digest) -> Result<bool, BlobError> {
+        self.remove_locked(&mut self.stamps(), digest)
+    }
+
+    /// As [`BlobStore::remove`], unless the blob has come anew since it had this stamp.
+    ///
+    /// # Errors
+    /// As [`BlobStore::remove`].
+    pub fn remove_up_to(&self, digest: &Digest, stamp: Stamp) -> Result<bool, BlobError> {
+        let mut stamps = self.stamps();
+        let due = stamps.get(digest).is_none_or(|known| known <= stamp);
+        if due { self.remove_locked(&mut stamps, digest) } else { Ok(false) }
+    }
+
+    fn remove_locked(&self, stamps: &mut Stamps, digest: &Digest) -> Result<bool, BlobError> {
+        self.remove_unfinished(digest)?;
+        self.incoming().remove(digest);
+        let recipe = self.recipe(digest).unwrap_or_default();
+        let removed = self.files.remove(digest)? | self.files.remove_recipe(digest)?;
+        self.chunks.release(&recipe.0);
+        if self.chunks.has_cached() && self.files.list()?.is_empty() {
+            self.chunks.clear_cache();
+        }
+        stamps.remove(digest);
+        Ok(removed)
+    }
+
+    /// When a blob came; `None` if not since the store was opened, or if it is not here any more.
+    pub fn stamp(&self, digest: &Digest) -> Option<Stamp> {
+        self.stamps().get(digest)
+    }
+
+    /// Gives a blob that is here a new stamp, as if it had just come; `None` if it is not here.
+    pub fn renew(&self, digest: &Digest) -> Option<Stamp> {
+        let mut stamps = self.stamps();
+        self.contains(digest).then(|| stamps.renew(*digest))
+    }
+
+    /// Removes what is left of blobs that nobody is at, for a disk that is full; returns whether
+    /// there was any.
+    fn clear_unfinished(&self) -> Result<bool, BlobError> {
+        let mut removed = !std::mem::take(&mut *self.incoming()).is_empty();
+        removed |= self.chunks.clear_cache();
+        for digest in self.files.unfinished()? {
+            removed |= self.remove_unfinished(&digest)?;
+        }
+        Ok(removed)
+    }
+
+    fn remove_unfinished(&self, digest: &Digest) -> Result<bool, BlobError> {
+        let under_way = self.under_way();
+        Ok(!under_way.contains(digest) && self.files.remove_unfinished(digest)?)
+    }
+
+    /// The file of a blob, for those who only read it and may find that it is gone.
+    pub fn path(&self, digest: &Digest) -> PathBuf {
+        self.files.path(digest)
+    }
+
+    /// A temporary folder on the store's disk. If the process dies, the next opening removes it.
+    ///
+    /// # Errors
+    /// What the system says.
+    pub fn scratch(&self) -> std::io::Result<tempfile::TempDir> {
+        tempfile::TempDir::with_prefix_in(files::UNFINISHED, self.folder())
+    }
+
+    /// Where the store is.
+    pub fn folder(&self) -> &Path {
+        self.files.folder()
+    }
+
+    /// Whether a blob is on disk. Does not verify it.
+    pub fn contains(&self, digest: &Digest) -> bool {
+        self.files.path(digest).is_file() || self.files.path_of_recipe(digest).is_file()
+    }
+
+    /// The digests of all blobs, ascending.
+    ///
+    /// # Errors
+    /// `Storage` if the folder cannot be read.
+    pub fn list(&self) -> Result<Vec<Digest>, BlobError> {
+        Ok(self.files.list()?.into_keys().collect())
+    }
+
+    /// Bytes that all blobs take on disk, not counting what the file system adds.
+    ///
+    /// # Errors
+    /// `Storage` if the folder cannot be read.
+    pub fn bytes_used(&self) -> Result<u64, BlobError> {
+        Ok(self.files.list()?.into_values().sum::<u64>() + self.chunks.bytes_used())
+    }
+
+    /// Bytes free where the store lies; all there could be if the system does not tell.
+    pub fn room(&self) -> u64 {
+        self.files.room()
+    }
+
+    fn stamps(&self) -> MutexGuard<'_, Stamps> {
+        self.stamps.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn incoming(&self) -> MutexGuard<'_, BTreeMap<Digest, Pins>> {
+        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn under_way(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
+        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+#[path = "blobs_tests.rs"]
+mod tests;
+#[cfg(test)]
+mod unfinished_tests;

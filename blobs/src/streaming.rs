@@ -1,0 +1,197 @@
+//! Checkpoints of any size, in bounded memory. Large ones are cut at content-defined boundaries (Xia et
+//! al., "FastCDC", USENIX ATC 2016), so a part that has not changed gives the same chunks even if it
+//! has moved, and is stored and sent once. A blob's digest is that of its bytes, however it is stored.
+
+use super::chunks::Pins;
+use super::recipe::{CHUNK_BYTES_MAX, Chunk, Recipe};
+use super::{BlobError, BlobReader, BlobStore};
+use fastcdc::v2020::StreamCDC;
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::Path;
+use wallaby_core::ids::Digest;
+
+/// Smaller checkpoints are one file.
+const CHUNKED_BYTES_MIN: u64 = 16 << 20;
+const CHUNK_BYTES_MIN: usize = 1 << 20;
+const CHUNK_BYTES_MEAN: usize = 2 << 20;
+
+const READ_BYTES: usize = 256 << 10;
+
+fn unreadable(source: io::Error) -> BlobError {
+    BlobError::Storage { path: "a new checkpoint".into(), source }
+}
+
+impl BlobStore {
+    /// Stores the `bytes` bytes of a checkpoint. See [`BlobStore::put`] for `durable`.
+    ///
+    /// # Errors
+    /// `Full`, or `Storage`, also if `source` fails.
+    pub fn put_state(
+        &self,
+        source: impl Read,
+        bytes: u64,
+        durable: bool,
+    ) -> Result<Digest, BlobError> {
+        let mut source = source.take(bytes);
+        if bytes < CHUNKED_BYTES_MIN {
+            let mut whole = Vec::with_capacity(bytes as usize);
+            source.read_to_end(&mut whole).map_err(unreadable)?;
+            return self.put(whole, durable);
+        }
+        let (mut pins, mut whole) = (Pins::new(&self.chunks, Vec::new()), blake3::Hasher::new());
+        for cut in StreamCDC::new(source, CHUNK_BYTES_MIN, CHUNK_BYTES_MEAN, CHUNK_BYTES_MAX) {
+            let data = cut.map_err(|error| unreadable(error.into()))?.data;
+            let digest = Digest::of(&data);
+            whole.update(&data);
+            pins.push(Chunk { digest, bytes: data.len() as u64 });
+            match self.chunks.write(&digest, &data) {
+                Err(BlobError::Full { .. }) if self.clear_unfinished()? => {
+                    self.chunks.write(&digest, &data)?;
+                }
+                written => written?,
+            }
+        }
+        let digest = Digest(*whole.finalize().as_bytes());
+        self.keep_recipe(digest, &Recipe(pins.chunks.clone()), durable).map(|()| digest)
+    }
+
+    /// [`BlobStore::put_state`], of a checkpoint that is in memory.
+    pub fn put_whole_state(&self, state: &[u8], durable: bool) -> Result<Digest, BlobError> {
+        match state.len() as u64 {
+            ..CHUNKED_BYTES_MIN => self.put(state, durable),
+            bytes => self.put_state(state, bytes, durable),
+        }
+    }
+
+    /// Opens a blob at the offset `from`; also returns its whole length.
+    ///
+    /// # Errors
+    /// `Missing`, `Damaged` if its recipe is, `Storage`.
+    pub fn reader(&self, digest: &Digest, from: u64) -> Result<(BlobReader, u64), BlobError> {
+        match self.files.open_read(digest) {
+            Err(BlobError::Missing { .. }) => {}
+            opened => {
+                let (file, length) = opened?;
+                let reader = BlobReader::of_file(file, from.min(length));
+                return Ok((
+                    reader.map_err(|it| BlobError::from_io(&self.path(digest), it))?,
+                    length,
+                ));
+            }
+        }
+        // Nobody removes it before its chunks are pinned.
+        let _stamps = self.stamps();
+        let recipe = self.recipe(digest)?;
+        let length = recipe.bytes();
+        Ok((BlobReader::of_chunks(Pins::new(&self.chunks, recipe.0), from), length))
+    }
+
+    /// Writes a blob to `target`, which is the file at `path`, and verifies it. Returns its length.
+    ///
+    /// # Errors
+    /// `Missing` or `Damaged`; `Full` or `Storage`, also of the target.
+    pub fn copy_to(
+        &self,
+        digest: &Digest,
+        target: &mut dyn Write,
+        path: &Path,
+    ) -> Result<u64, BlobError> {
+        self.verify(digest, self.reader(digest, 0)?.0, target, path)
+    }
+
+    fn verify(
+        &self,
+        digest: &Digest,
+        mut reader: BlobReader,
+        target: &mut dyn Write,
+        path: &Path,
+    ) -> Result<u64, BlobError> {
+        let (mut hasher, mut buffer) = (blake3::Hasher::new(), vec![0; READ_BYTES]);
+        loop {
+            let length = match reader.read(&mut buffer) {
+                Ok(0) => break,
+                Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => {
+                    break;
+                }
+                read => read.map_err(|error| BlobError::from_io(&self.path(digest), error))?,
+            };
+            hasher.update(&buffer[..length]);
+            target.write_all(&buffer[..length]).map_err(|error| BlobError::from_io(path, error))?;
+        }
+        match Digest(*hasher.finalize().as_bytes()) {
+            found if found == *digest => Ok(hasher.count()),
+            found => Err(BlobError::Damaged { path: self.path(digest), expected: *digest, found }),
+        }
+    }
+
+    /// `Missing` unless the blob is stored as chunks.
+    pub(crate) fn recipe(&self, digest: &Digest) -> Result<Recipe, BlobError> {
+        self.files.read_recipe(digest)
+    }
+
+    fn keep_recipe(&self, digest: Digest, recipe: &Recipe, durable: bool) -> Result<(), BlobError> {
+        {
+            let mut stamps = self.stamps();
+            stamps.renew(digest);
+            let before = self.recipe(&digest).unwrap_or_default();
+            if before != *recipe {
+                self.files.write_recipe(&digest, recipe)?;
+                self.chunks.add_recipe(&recipe.0);
+                self.chunks.release(&before.0);
+            }
+            // A copy that came as one file may be corrupt, and would be read first.
+            self.files.remove(&digest)?;
+        }
+        if durable { self.make_durable(&digest) } else { Ok(()) }
+    }
+
+    /// Starts or resumes receiving a blob as chunks: those that are not here, with their offsets.
+    pub(crate) fn begin_chunks(&self, digest: Digest, recipe: &Recipe) -> Vec<(u64, Chunk)> {
+        let pins = Pins::new(&self.chunks, recipe.0.clone());
+        self.incoming().insert(digest, pins);
+        let mut seen = BTreeSet::new();
+        let is_new = |(_, it): &(u64, Chunk)| seen.insert(it.digest) && !self.chunks.contains(it);
+        recipe.placed().filter(is_new).collect()
+    }
+
+    /// Stores a chunk of such a blob.
+    pub(crate) fn put_chunk(&self, expected: Digest, data: &[u8]) -> Result<(), BlobError> {
+        match Digest::of(data) {
+            found if found == expected => self.chunks.write(&expected, data),
+            found => Err(BlobError::Mismatch { expected, found, bytes: data.len() as u64 }),
+        }
+    }
+
+    /// Verifies such a blob and gives it its name. `Damaged` if chunks that were here before were
+    /// corrupt, which are gone now; `Mismatch` if the recipe is wrong.
+    pub(crate) fn finish_chunks(
+        &self,
+        digest: Digest,
+        recipe: &Recipe,
+        durable: bool,
+    ) -> Result<u64, BlobError> {
+        let reader = BlobReader::of_chunks(Pins::new(&self.chunks, recipe.0.clone()), 0);
+        let verified = self.verify(&digest, reader, &mut io::sink(), self.folder());
+        if let Err(BlobError::Damaged { found, path, expected }) = verified {
+            let is_corrupt = |chunk: &&Chunk| {
+                let data = std::fs::read(self.chunks.path(&chunk.digest));
+                !data.is_ok_and(|data| Digest::of(&data) == chunk.digest)
+            };
+            let corrupt = recipe.0.iter().filter(is_corrupt);
+            if corrupt.inspect(|chunk| self.chunks.discard(&chunk.digest)).count() > 0 {
+                return Err(BlobError::Damaged { found, path, expected });
+            }
+            self.incoming().remove(&digest);
+            return Err(BlobError::Mismatch { expected, found, bytes: recipe.bytes() });
+        }
+        let kept =
+            verified.and_then(|bytes| self.keep_recipe(digest, recipe, durable).map(|()| bytes));
+        self.incoming().remove(&digest);
+        kept
+    }
+}
+
+#[cfg(test)]
+#[path = "streaming_tests.rs"]
+mod tests;

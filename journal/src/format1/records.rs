@@ -1,0 +1,203 @@
+//! The records of format 1, frozen, and their conversion. Only ids, digests and hyperparameter
+//! values are shared with today's types.
+
+use super::creation::Creation;
+use super::file::Kind;
+use crate::journal_of;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use wallaby_core::cluster::{self, StudyId};
+use wallaby_core::ids::{Digest, Epoch, Fence, Moment, NodeId, PartitionId, SlotId, Term, TrialId};
+use wallaby_core::models::FAMILY;
+use wallaby_core::study::FORMAT_1_CLASS;
+use wallaby_core::trouble::Others;
+use wallaby_core::value::{Config, Value};
+use wallaby_core::{record, unit};
+
+pub(super) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// The only node of a run folder.
+const LOCAL_NODE: NodeId = NodeId(1);
+
+/// Converts the records of one journal, in order.
+#[derive(Default)]
+pub(super) struct Converter {
+    /// The model family of each study: format 1 did not repeat it in a trial's configuration.
+    families: BTreeMap<StudyId, String>,
+}
+
+impl Converter {
+    /// The encoded records that replace one of format 1.
+    pub(super) fn convert(&mut self, bytes: &[u8], kind: Kind) -> Result<Vec<Vec<u8>>> {
+        let body = bytes.get(2..).ok_or("too short")?;
+        let mut old = match kind {
+            Kind::Run => ClusterRecord::Study(StudyId(0), postcard::from_bytes(body)?),
+            Kind::Node => postcard::from_bytes(body)?,
+        };
+        match &mut old {
+            ClusterRecord::Study(study, Entry(_, Record::StudyCreated(creation))) => {
+                self.families.insert(*study, creation.family.clone());
+            }
+            ClusterRecord::Study(study, Entry(_, Record::TrialProposed(_, config))) => {
+                let family = self.families.get(study).cloned();
+                config.extend(family.map(|name| (FAMILY.to_owned(), Value::Text(name))));
+            }
+            _ => {}
+        }
+        Ok(match (old.convert()?, kind) {
+            (cluster::ClusterRecord::Study { entry, .. }, Kind::Run) => {
+                journal_of(&[entry], LOCAL_NODE)
+            }
+            (record, _) => vec![record.encode()],
+        })
+    }
+}
+
+/// Declares an enum of format 1 whose variants all still exist, by name, in `$today`.
+macro_rules! renumbered {
+    ($name:ident => $today:ty { $($variant:ident $(($field:ident: $type:ty))?),* }) => {
+        #[derive(Deserialize)]
+        enum $name { $($variant $(($type))?),* }
+
+        impl From<$name> for $today {
+            fn from(old: $name) -> Self {
+                match old { $($name::$variant $(($field))? => Self::$variant $(($field.into()))?),* }
+            }
+        }
+    };
+}
+pub(super) use renumbered;
+
+renumbered!(Wanted => cluster::Wanted { Running, Paused, Cancelled });
+renumbered!(Step => unit::Step { Train(partition: PartitionId), Validate });
+renumbered!(Decision => record::Decision { Continue, Stop });
+renumbered!(End => record::End { Completed, Stopped, OutOfBudget, Failed(why: Failure), Cancelled });
+renumbered!(Conclusion => record::Conclusion { TrialsSpent, WallClockSpent, Cancelled });
+renumbered!(Pause => record::Pause {
+    Requested, StorageFull(why: String), DataLost(why: String), StorageBroken(why: String)
+});
+
+#[derive(Deserialize)]
+enum ClusterRecord {
+    NodeNamed(NodeId, String),
+    Study(StudyId, Entry),
+    Placed(StudyId, Vec<Vec<NodeId>>),
+    Prioritised(StudyId, u32),
+    Wanted(StudyId, Wanted),
+    Removed(StudyId),
+}
+
+impl ClusterRecord {
+    fn convert(self) -> Result<cluster::ClusterRecord> {
+        use cluster::ClusterRecord as New;
+        Ok(match self {
+            Self::NodeNamed(node, name) => New::NodeNamed { node, name, at: Moment(0) },
+            Self::Study(study, entry) => New::Study { study, entry: entry.convert()? },
+            Self::Placed(study, placement) => New::Placed { study, placement },
+            Self::Prioritised(study, priority) => New::Prioritised { study, priority },
+            Self::Wanted(study, wanted) => New::Wanted { study, wanted: wanted.into() },
+            Self::Removed(study) => New::Removed { study },
+        })
+    }
+}
+
+#[derive(Deserialize)]
+struct Entry(Moment, Record);
+
+#[derive(Deserialize)]
+enum Record {
+    StudyCreated(Box<Creation>),
+    TermBegan(Term, #[expect(dead_code, reason = "replaced by FORMAT_1_CLASS")] Digest),
+    TrialProposed(TrialId, Config),
+    UnitCommitted(Unit, Fence, SlotId, Moment, (Digest, u64, unit::Metrics, u64)),
+    EpochDecided(TrialId, Epoch, Decision),
+    UnitFailed(Unit, Fence, SlotId, Failure),
+    TrialRolledBack(TrialId, Epoch, u32),
+    TrialEnded(TrialId, End),
+    StudyPaused(Pause),
+    StudyResumed,
+    StudyEnded(Conclusion),
+}
+
+impl Entry {
+    fn convert(self) -> Result<record::Entry> {
+        use record::Record as New;
+        let record = match self.1 {
+            Record::StudyCreated(creation) => New::StudyCreated(Box::new(creation.convert()?)),
+            Record::TermBegan(term, _) => New::TermBegan { term, numerics: FORMAT_1_CLASS },
+            Record::TrialProposed(trial, config) => {
+                New::TrialProposed { trial, config, from: None }
+            }
+            Record::UnitCommitted(unit, fence, slot, started, (state, bytes, metrics, millis)) => {
+                let (unit, output) =
+                    (unit.into(), unit::Output { state, bytes, metrics, millis, program: None });
+                New::UnitCommitted(record::Commit {
+                    unit,
+                    fence,
+                    slot,
+                    started,
+                    output,
+                    numerics: None,
+                })
+            }
+            Record::EpochDecided(trial, epoch, decision) => {
+                New::EpochDecided { trial, epoch, decision: decision.into() }
+            }
+            Record::UnitFailed(unit, fence, slot, failure) => {
+                let (unit, failure) = (unit.into(), failure.into());
+                New::UnitFailed {
+                    unit,
+                    fence,
+                    slot,
+                    failure,
+                    others: Others::default(),
+                    annotations: None,
+                }
+            }
+            Record::TrialRolledBack(trial, epoch, visited) => {
+                New::TrialRolledBack { trial, epoch, visited }
+            }
+            Record::TrialEnded(trial, end) => New::TrialEnded { trial, end: end.into() },
+            Record::StudyPaused(cause) => New::StudyPaused { cause: cause.into() },
+            Record::StudyResumed => New::StudyResumed,
+            Record::StudyEnded(cause) => New::StudyEnded { cause: cause.into() },
+        };
+        Ok(record::Entry { at: self.0, record })
+    }
+}
+
+#[derive(Deserialize)]
+struct Unit(TrialId, Epoch, Step);
+
+impl From<Unit> for unit::Unit {
+    fn from(Unit(trial, epoch, step): Unit) -> Self {
+        Self { trial, epoch, step: step.into() }
+    }
+}
+
+#[derive(Deserialize)]
+enum Failure {
+    Diverged(String),
+    Refused(String),
+    Panicked(String),
+    TrainerLost,
+    StorageFull(String),
+    StateUnusable(Digest, String),
+    StorageBroken(String),
+    DataUnusable(String),
+}
+
+impl From<Failure> for unit::Failure {
+    fn from(old: Failure) -> Self {
+        match old {
+            Failure::Diverged(why) => Self::Diverged(why),
+            Failure::Refused(why) => Self::Refused(why),
+            Failure::Panicked(why) => Self::Panicked(why),
+            Failure::TrainerLost => Self::TrainerLost,
+            Failure::StorageFull(why) => Self::StorageFull(why),
+            Failure::StateUnusable(state, detail) => Self::StateUnusable { state, detail },
+            Failure::StorageBroken(why) => Self::StorageBroken(why),
+            Failure::DataUnusable(why) => Self::DataUnusable(why),
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! File and retry helpers that several crates share. Depends on no other crate of Wallaby, and on
+//! no async runtime.
+
+pub mod jitter;
+pub mod private;
+#[doc(hidden)]
+pub mod test_disk;
