@@ -5,6 +5,7 @@
 //! decide; no handler decides or blocks. [`node`] is a node alone, [`cluster`] one among others. See
 //! `ARCHITECTURE.md`.
 
+mod assembly;
 pub mod clock;
 pub mod cluster;
 mod counters;

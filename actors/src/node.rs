@@ -1,20 +1,19 @@
 //! A cluster of one node, in this process alone: the same journal, scheduler, supervisor and
 //! trainers as anywhere, without a port, a secret or others to talk to.
 
+use crate::assembly::{Assembly, AssemblyArgs, Worker, WorkerArgs};
 use crate::blobs::BlobStore;
 use crate::directory::own_protocols;
 use crate::directory::{Directory, keys};
-use crate::exchange::Exchange;
 use crate::history::History;
 use crate::journal::{Journal, JournalError};
 use crate::lead::{Lead, Unanswered};
-use crate::leading::Leading;
 use crate::mail::Alone;
 use crate::scheduler::{Question, Submitted};
-use crate::supervisor::{Activity, End, Supervisor, SupervisorArgs, SupervisorMsg};
+use crate::supervisor::{Activity, End, SupervisorMsg};
 use crate::unit_notes::UnitNotes;
-use crate::workbenches::{MakeBench, Workbenches};
-use ractor::{Actor, ActorRef};
+use crate::workbenches::MakeBench;
+use ractor::ActorRef;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -99,27 +98,25 @@ impl Node {
     /// [`NodeError::Died`]: an actor or a folder refuses.
     pub async fn start(args: NodeArgs) -> Result<Self, NodeError> {
         let (fail, failed) = mpsc::channel(1);
-        let told = fail.clone();
-        let history = History::follow(args.journal.clone(), move |error| {
-            // Whoever would hear it has heard another reason.
-            let _ = told.try_send(NodeError::Died(error.to_string()));
-        });
         let (told_lead, lead) = watch::channel(Lead::default());
-        let (activity, active) = watch::channel(Activity::default());
         let life = Life::new(NAME, args.journal.term().0);
         let (me, supervisor) = (life.clone(), OnceLock::new());
         let mail = Arc::new(Alone { me, supervisor, lead: lead.clone() });
         let directory = Directory::default();
-        let exchange = Exchange::new(Arc::clone(&args.blobs), None);
-        let workbenches = Workbenches {
-            make: args.make_bench,
-            blobs: Arc::clone(&args.blobs),
-            exchange: exchange.clone(),
-            peers: None,
+        let assembly = Assembly::new(AssemblyArgs {
+            name: NAME.to_owned(),
+            numerics: args.numerics,
+            mail: Arc::<Alone>::clone(&mail),
             directory: directory.clone(),
-            history: Arc::new(history.clone().into()),
-            made: Arc::default(),
+            lead: lead.clone(),
+            cluster: None,
+        });
+        let replay_failed = fail.clone();
+        let on_error = move |error| {
+            // A full channel already holds a reason to stop.
+            let _ = replay_failed.try_send(died(error));
         };
+        let history = assembly.replay(&args.journal, on_error).await;
         let about = About {
             node: args.journal.node(),
             life: life.clone(),
@@ -130,20 +127,15 @@ impl Node {
             device: None,
         };
         let notes = UnitNotes::open(&args.running).map_err(died)?;
-        let supervisor_args = SupervisorArgs {
+        let worker = WorkerArgs {
             about,
-            mail: Arc::<Alone>::clone(&mail),
-            directory: directory.clone(),
             blobs: args.blobs,
-            exchange,
-            workbenches,
-            data_roots: Vec::new(),
+            make_bench: args.make_bench,
             notes,
-            activity,
             lead: told_lead,
         };
-        let spawned = Actor::spawn(None, Supervisor, supervisor_args).await;
-        let (supervisor, _) = spawned.map_err(died)?;
+        let Worker { supervisor, activity, .. } =
+            assembly.start_worker(worker).await.map_err(died)?;
         // Set once.
         let _ = mail.supervisor.set(supervisor.clone());
         let id = (keys::ID.to_owned(), args.journal.node().0.to_string());
@@ -153,27 +145,14 @@ impl Node {
             address: String::new(),
             values: own_protocols().into_iter().chain([id]).collect(),
         }));
-        let leading = Leading {
-            name: NAME.to_owned(),
-            numerics: args.numerics,
-            replicas: 1,
-            is_archive: false,
-            journal: args.journal.clone(),
-            history: history.clone(),
-            mail,
-            directory,
-            supervisor: supervisor.clone(),
-            lead: lead.clone(),
-            must_be_founded: false,
-        };
-        let journal = args.journal.clone();
+        let studies = Studies { journal: args.journal.clone(), history: history.clone(), lead };
+        let journal = args.journal;
         tokio::spawn(async move {
-            leading.keep().await;
+            assembly.lead_when_elected(journal.clone(), history).await;
             let stopped = || NodeError::Died("its journal has stopped".to_owned());
             let _ = fail.try_send(journal.failure().map_or_else(stopped, NodeError::Journal));
         });
-        let studies = Studies { journal: args.journal, history, lead };
-        Ok(Self { supervisor, activity: active, studies, failed })
+        Ok(Self { supervisor, activity, studies, failed })
     }
 
     /// Its studies.

@@ -15,22 +15,21 @@ use super::api::{ApiContext, metrics};
 use super::founding;
 use super::identity::IdentityError;
 use super::sessions::{Sessions, SessionsError};
+use crate::assembly::{Assembly, AssemblyArgs, ClusterSettings, Worker, WorkerArgs};
 use crate::blobs::BlobError;
 use crate::directory::keys;
-use crate::exchange::Exchange;
-use crate::history::History;
 use crate::journal::JournalError;
 use crate::memory::{Memory, Process};
-use crate::supervisor::{Activity, End, Supervisor, SupervisorArgs, SupervisorMsg};
+use crate::supervisor::{Activity, End, SupervisorMsg};
 use crate::unit_notes::UnitNotes;
-use crate::workbenches::{MakeBench, Workbenches};
+use crate::workbenches::MakeBench;
 use gossiping::Gossiping;
 use keeper::Keeper;
 use links::Links;
 use node_folder::NodeFolder;
-use ractor::{Actor, ActorRef};
+use ractor::ActorRef;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
@@ -234,11 +233,12 @@ impl ClusterNode {
         links.gossiping.set(keys::FOUNDED, keys::YES.to_owned());
         tokio::spawn(Arc::clone(&keeper).follow_successor(cluster));
 
-        let history = Arc::clone(&keeper.history);
-        let (supervisor, activity) = supervise(&args, boot, &folder, &links, history).await?;
+        let worker = worker_args(&args, boot, &folder, &links)?;
+        let Worker { supervisor, activity, workbenches } =
+            keeper.assembly.start_worker(worker).await.map_err(died)?;
+        links.gossiping.tell_of(activity.clone(), workbenches, Arc::clone(&links.blobs));
         let (mail, lead) = (Arc::clone(&links.mail), links.lead.subscribe());
         tokio::spawn(delivering::read_letters(letters, supervisor.clone(), mail, lead));
-        keeper.supervisor.send_replace(Some(supervisor.clone()));
         Ok(Self {
             id: folder.me().node(),
             supervisor,
@@ -369,7 +369,21 @@ fn keeper(
     fail: &mpsc::Sender<ClusterNodeError>,
 ) -> Arc<Keeper> {
     let deaths = links.deaths.take();
+    let assembly = Assembly::new(AssemblyArgs {
+        name: folder.me().name,
+        numerics: args.numerics,
+        mail: Arc::clone(&links.mail),
+        directory: links.directory.clone(),
+        lead: links.lead.subscribe(),
+        cluster: Some(ClusterSettings {
+            peers: links.peers.clone(),
+            replicas: args.replicas,
+            is_archive: args.is_archive,
+            data_roots: args.data_roots.clone(),
+        }),
+    });
     Arc::new(Keeper {
+        assembly,
         folder: Arc::clone(folder),
         peers: links.peers.clone(),
         directory: links.directory.clone(),
@@ -377,15 +391,9 @@ fn keeper(
         gossip: links.gossiping.values(),
         api: links.api.clone(),
         lead: links.lead.subscribe(),
-        mail: Arc::clone(&links.mail),
-        numerics: args.numerics,
-        replicas: args.replicas,
-        is_archive: args.is_archive,
         voters: args.voters,
         replace_after: args.replace_after,
         deaths: Mutex::new(deaths),
-        history: Arc::new(OnceLock::new()),
-        supervisor: watch::Sender::new(None),
         fail: fail.clone(),
     })
 }
@@ -403,28 +411,14 @@ async fn find_cluster(keeper: &Arc<Keeper>, links: &Links) -> Result<ClusterId, 
     }
 }
 
-/// Starts the supervisor, and tells others of what it does.
-async fn supervise(
+fn worker_args(
     args: &ClusterNodeArgs,
     boot: u64,
     folder: &NodeFolder,
     links: &Links,
-    history: Arc<OnceLock<History>>,
-) -> Result<(ActorRef<SupervisorMsg>, watch::Receiver<Activity>), ClusterNodeError> {
-    let Links { peers, directory, blobs, .. } = links;
-    let exchange = Exchange::new(Arc::clone(blobs), Some(peers.clone()));
-    let workbenches = Workbenches {
-        make: Arc::clone(&args.make_bench),
-        blobs: Arc::clone(blobs),
-        exchange: exchange.clone(),
-        peers: Some(peers.clone()),
-        directory: directory.clone(),
-        history,
-        made: Arc::default(),
-    };
+) -> Result<WorkerArgs, ClusterNodeError> {
     let notes = UnitNotes::open(&folder.running())
         .map_err(|source| ClusterNodeError::Folder { path: folder.running(), source })?;
-    let (activity, active) = watch::channel(Activity::default());
     let about = About {
         node: folder.me().node(),
         life: Life::new(&folder.me().name, boot),
@@ -434,21 +428,13 @@ async fn supervise(
         device: Some(args.device.clone()),
         blobs_a_letter: BLOBS_A_LETTER,
     };
-    let supervisor_args = SupervisorArgs {
+    Ok(WorkerArgs {
         about,
-        mail: Arc::clone(&links.mail),
-        directory: directory.clone(),
-        blobs: Arc::clone(blobs),
-        exchange,
-        workbenches: workbenches.clone(),
-        data_roots: args.data_roots.clone(),
+        blobs: Arc::clone(&links.blobs),
+        make_bench: Arc::clone(&args.make_bench),
         notes,
-        activity,
         lead: links.lead.clone(),
-    };
-    let (supervisor, _) = Actor::spawn(None, Supervisor, supervisor_args).await.map_err(died)?;
-    links.gossiping.tell_of(active.clone(), workbenches, Arc::clone(blobs));
-    Ok((supervisor, active))
+    })
 }
 
 /// Which life of its node this process is: nanoseconds since the epoch.

@@ -5,21 +5,17 @@ use super::gossiping::{Death, Values};
 use super::node_folder::NodeFolder;
 use super::voters::{Voters, VotersArgs};
 use super::{ClusterNodeError, boot};
+use crate::assembly::Assembly;
 use crate::cluster::api::ApiContext;
 use crate::cluster::transport::RaftLinks;
 use crate::directory::{Directory, Listing, Presence, keys};
-use crate::history::History;
+use crate::history::{History, HistoryError};
 use crate::journal::{Journal, JournalError};
 use crate::lead::Lead;
-use crate::leading::Leading;
-use crate::mail::Mail;
-use crate::supervisor::SupervisorMsg;
-use ractor::ActorRef;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use wallaby_core::cluster::{Belonging, ClusterId};
-use wallaby_core::ids::Digest;
 use wallaby_links::peers::Peers;
 
 /// For how long nobody must lead before a node goes over to a cluster that continues its own.
@@ -33,6 +29,7 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// What keeping the journal needs.
 pub(in crate::cluster) struct Keeper {
+    pub(in crate::cluster) assembly: Assembly,
     pub(in crate::cluster) folder: Arc<NodeFolder>,
     pub(in crate::cluster) peers: Peers,
     pub(in crate::cluster) directory: Directory,
@@ -41,20 +38,12 @@ pub(in crate::cluster) struct Keeper {
     pub(in crate::cluster) gossip: Values,
     pub(in crate::cluster) api: ApiContext,
     pub(in crate::cluster) lead: watch::Receiver<Lead>,
-    pub(in crate::cluster) mail: Arc<dyn Mail>,
-    pub(in crate::cluster) numerics: Digest,
-    pub(in crate::cluster) replicas: u32,
-    pub(in crate::cluster) is_archive: bool,
     /// How many nodes are to vote in a cluster that this node founds.
     pub(in crate::cluster) voters: u32,
     /// A voter that has been gone for so long is replaced.
     pub(in crate::cluster) replace_after: Duration,
     /// Nodes whose processes were found dead; taken when the journal begins.
     pub(in crate::cluster) deaths: Mutex<Option<mpsc::Receiver<Death>>>,
-    /// What the journal tells, once there is one.
-    pub(in crate::cluster) history: Arc<OnceLock<History>>,
-    /// Who leads by its orders, once it runs.
-    pub(in crate::cluster) supervisor: watch::Sender<Option<ActorRef<SupervisorMsg>>>,
     pub(in crate::cluster) fail: mpsc::Sender<ClusterNodeError>,
 }
 
@@ -66,7 +55,7 @@ impl Keeper {
 
     /// The cluster, if the journal tells that it exists.
     pub(in crate::cluster) fn founded(&self) -> Option<ClusterId> {
-        self.history.get()?.read(|catalog| catalog.members().cluster)
+        self.assembly.history()?.read(|catalog| catalog.members().cluster)
     }
 
     /// Opens the journal of a cluster, or begins it, and does all that follows from having one.
@@ -96,14 +85,12 @@ impl Keeper {
         // Only now: without its journal the number would be given up.
         self.folder.belong_to(cluster, true)?;
         let told = self.fail.clone();
-        let history = History::follow(journal.clone(), move |error| {
+        let on_error = move |error: HistoryError| {
             let _ = told.try_send(ClusterNodeError::Died(error.to_string()));
-        });
+        };
         // Everything that was committed before the last end, at once: who votes, and whether the
         // cluster exists.
-        let applied = *journal.applied().borrow();
-        history.reach(applied).await;
-        let _ = self.history.set(history.clone());
+        let history = self.assembly.replay(&journal, on_error).await;
         self.gossip.set(keys::CLUSTER, cluster.to_string());
         self.api.keep_journal(journal.clone(), history.clone(), self.lead.clone());
         self.follow(cluster, journal.clone(), history);
@@ -127,26 +114,7 @@ impl Keeper {
         tokio::spawn(voters.keep());
         let keeper = Arc::clone(self);
         tokio::spawn(async move {
-            let mut supervisor = keeper.supervisor.subscribe();
-            // The node ends without one.
-            let Ok(supervisor) = supervisor.wait_for(Option::is_some).await.map(|it| it.clone())
-            else {
-                return;
-            };
-            let leading = Leading {
-                name: keeper.folder.me().name,
-                numerics: keeper.numerics,
-                replicas: keeper.replicas,
-                is_archive: keeper.is_archive,
-                journal,
-                history,
-                mail: Arc::clone(&keeper.mail),
-                directory: keeper.directory.clone(),
-                supervisor: supervisor.expect("it was waited for"),
-                lead: keeper.lead.clone(),
-                must_be_founded: true,
-            };
-            leading.keep().await;
+            keeper.assembly.lead_when_elected(journal, history).await;
             let ended = ClusterNodeError::Died("its journal has stopped".to_owned());
             let _ = keeper.fail.send(ended).await;
         });

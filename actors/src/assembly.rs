@@ -1,0 +1,148 @@
+//! Assembles a node, for a local run ([`crate::node`]) and a cluster ([`crate::cluster::node`]) alike.
+//!
+//! A node has two halves: the Supervisor with its Trainers, and the journal with the Scheduler that
+//! runs while the node leads. They may start in either order, because a cluster node gets its journal
+//! before it joins, later, or never. How messages travel and who the peers are is up to the caller.
+
+use crate::directory::Directory;
+use crate::history::{History, HistoryError};
+use crate::lead::Lead;
+use crate::leading::Leading;
+use crate::mail::Mail;
+use crate::supervisor::{Activity, Supervisor, SupervisorArgs, SupervisorMsg};
+use crate::unit_notes::UnitNotes;
+use crate::workbenches::{MakeBench, Workbenches};
+use ractor::{Actor, ActorRef, SpawnErr};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::watch;
+use wallaby_blobs::BlobStore;
+use wallaby_blobs::exchange::Exchange;
+use wallaby_core::cluster::StudyId;
+use wallaby_core::cluster::node::About;
+use wallaby_core::engine::Try;
+use wallaby_core::ids::Digest;
+use wallaby_journal::Journal;
+use wallaby_links::peers::Peers;
+
+/// What both halves of a node are made from.
+pub(crate) struct AssemblyArgs {
+    pub(crate) name: String,
+    pub(crate) numerics: Digest,
+    pub(crate) mail: Arc<dyn Mail>,
+    pub(crate) directory: Directory,
+    pub(crate) lead: watch::Receiver<Lead>,
+    /// `None` for a local run.
+    pub(crate) cluster: Option<ClusterSettings>,
+}
+
+/// What only a node of a cluster has.
+pub(crate) struct ClusterSettings {
+    pub(crate) peers: Peers,
+    pub(crate) replicas: u32,
+    pub(crate) is_archive: bool,
+    /// The folders and S3 prefixes that this node may read shards from.
+    pub(crate) data_roots: Vec<String>,
+}
+
+/// What only the half that runs units is made from.
+pub(crate) struct WorkerArgs {
+    pub(crate) about: About,
+    pub(crate) blobs: Arc<BlobStore>,
+    pub(crate) make_bench: Arc<MakeBench>,
+    /// With the units that were running when the previous process died.
+    pub(crate) notes: (UnitNotes, Vec<(StudyId, Try)>),
+    /// The Supervisor must end up with the only sender, so that receivers notice its death.
+    pub(crate) lead: watch::Sender<Lead>,
+}
+
+/// The running half that runs units.
+pub(crate) struct Worker {
+    pub(crate) supervisor: ActorRef<SupervisorMsg>,
+    pub(crate) activity: watch::Receiver<Activity>,
+    pub(crate) workbenches: Workbenches,
+}
+
+/// Starts the halves of a node, and connects them.
+pub(crate) struct Assembly {
+    args: AssemblyArgs,
+    history: Arc<OnceLock<History>>,
+    supervisor: watch::Sender<Option<ActorRef<SupervisorMsg>>>,
+}
+
+impl Assembly {
+    pub(crate) fn new(args: AssemblyArgs) -> Self {
+        Self { args, history: Arc::default(), supervisor: watch::Sender::new(None) }
+    }
+
+    /// The replayed journal, once this node has one.
+    pub(crate) fn history(&self) -> Option<&History> {
+        self.history.get()
+    }
+
+    /// Starts the Supervisor and its Trainers.
+    pub(crate) async fn start_worker(&self, worker: WorkerArgs) -> Result<Worker, SpawnErr> {
+        let cluster = self.args.cluster.as_ref();
+        let peers = cluster.map(|cluster| cluster.peers.clone());
+        let exchange = Exchange::new(Arc::clone(&worker.blobs), peers.clone());
+        let workbenches = Workbenches {
+            make: worker.make_bench,
+            blobs: Arc::clone(&worker.blobs),
+            exchange: exchange.clone(),
+            peers,
+            directory: self.args.directory.clone(),
+            history: Arc::clone(&self.history),
+            made: Arc::default(),
+        };
+        let (activity_sender, activity) = watch::channel(Activity::default());
+        let args = SupervisorArgs {
+            about: worker.about,
+            mail: Arc::clone(&self.args.mail),
+            directory: self.args.directory.clone(),
+            blobs: worker.blobs,
+            exchange,
+            workbenches: workbenches.clone(),
+            data_roots: cluster.map(|cluster| cluster.data_roots.clone()).unwrap_or_default(),
+            notes: worker.notes,
+            activity: activity_sender,
+            lead: worker.lead,
+        };
+        let (supervisor, _) = Actor::spawn(None, Supervisor, args).await?;
+        self.supervisor.send_replace(Some(supervisor.clone()));
+        Ok(Worker { supervisor, activity, workbenches })
+    }
+
+    /// Replays what `journal` has committed, and keeps following it. Call it once.
+    pub(crate) async fn replay(
+        &self,
+        journal: &Journal,
+        on_error: impl FnOnce(HistoryError) + Send + 'static,
+    ) -> History {
+        let history = History::follow(journal.clone(), on_error);
+        let applied = *journal.applied().borrow();
+        // A failure goes to `on_error`.
+        history.reach(applied).await;
+        self.history.get_or_init(|| history).clone()
+    }
+
+    /// Waits for the Supervisor, then runs a Scheduler whenever the journal elects this node. Returns
+    /// when the journal or the Supervisor has stopped.
+    pub(crate) async fn lead_when_elected(&self, journal: Journal, history: History) {
+        let mut started = self.supervisor.subscribe();
+        let supervisor = started.wait_for(Option::is_some).await.ok().and_then(|slot| slot.clone());
+        let cluster = self.args.cluster.as_ref();
+        let leading = Leading {
+            name: self.args.name.clone(),
+            numerics: self.args.numerics,
+            replicas: cluster.map_or(1, |cluster| cluster.replicas),
+            is_archive: cluster.is_some_and(|cluster| cluster.is_archive),
+            journal,
+            history,
+            mail: Arc::clone(&self.args.mail),
+            directory: self.args.directory.clone(),
+            supervisor: supervisor.expect("the sender is borrowed, so the wait cannot fail"),
+            lead: self.args.lead.clone(),
+            must_be_founded: cluster.is_some(),
+        };
+        leading.keep().await;
+    }
+}
