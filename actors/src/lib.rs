@@ -9,6 +9,7 @@ mod assembly;
 pub mod clock;
 pub mod cluster;
 mod counters;
+mod debug_log;
 mod directory;
 pub mod fault;
 #[doc(hidden)]

@@ -7,6 +7,7 @@ mod questions;
 pub(crate) use questions::{Found, Lacking, Question, Submitted};
 
 use crate::clock::Clock;
+use crate::debug_log::DebugLog;
 use crate::directory::Directory;
 use crate::history::History;
 use crate::journal::{Journal, JournalError, Leadership};
@@ -60,6 +61,7 @@ pub(crate) struct SchedulerArgs {
 /// A scheduler's state.
 pub(crate) struct SchedulerState {
     leader: Leader,
+    log: DebugLog,
     clock: Clock,
     /// When it began to lead.
     began: Instant,
@@ -114,11 +116,11 @@ impl Actor for Scheduler {
         if is_archive {
             leader.archive_on(node);
         }
-        let elected = Happening::LeaderElected { node, name, term };
-        leader.handle(now, ClusterEvent::Happened(elected, None));
+        let log = DebugLog::scheduler(&name, term);
         let appender = Appender::start(journal, directory.clone(), term, myself.clone());
         let mut state = SchedulerState {
             leader,
+            log,
             clock,
             began: Instant::now(),
             appender,
@@ -131,6 +133,8 @@ impl Actor for Scheduler {
             waiting: Vec::new(),
             wakes: None,
         };
+        let elected = Happening::LeaderElected { node, name, term };
+        state.handle(now, ClusterEvent::Happened(elected, None));
         state.look_around(now);
         state.obey();
         state.set_alarm(&myself, now);
@@ -146,6 +150,7 @@ impl Actor for Scheduler {
         let now = state.clock.now();
         match message {
             SchedulerMsg::News { from, term, news } => {
+                state.log.news(&from, term, &news);
                 state.leader.hear(now, &from, term, news);
                 state.answer_early_questions();
             }
@@ -170,6 +175,7 @@ impl Actor for Scheduler {
                 state.wakes = None;
                 state.look_around(now);
                 state.send_again();
+                state.log.cluster_event(&ClusterEvent::Ticked);
                 state.leader.tick(now);
                 state.answer_early_questions();
             }
@@ -186,13 +192,20 @@ impl SchedulerState {
             Some(by) => ClusterEvent::Asked { by, event: Box::new(event) },
             None => event,
         };
-        self.leader.handle(self.clock.now(), event);
+        let now = self.clock.now();
+        self.handle(now, event);
+    }
+
+    fn handle(&mut self, now: Moment, event: ClusterEvent) {
+        self.log.cluster_event(&event);
+        self.leader.handle(now, event);
     }
 
     fn obey(&mut self) {
         let violation = self.leader.coordinator().violation();
         assert!(violation.is_none(), "{violation:?}");
         while let Some(command) = self.leader.poll() {
+            self.log.leader_command(&command);
             match command {
                 LeaderCommand::Append { ticket, records } => {
                     // The appender ends after a failure, which it has told.
@@ -237,18 +250,20 @@ impl SchedulerState {
     fn look_around(&mut self, now: Moment) {
         if self.leadership.has_changed().unwrap_or(false) {
             let voters = self.leadership.borrow_and_update().voters.iter().copied().collect();
-            self.leader.handle(now, ClusterEvent::Voting(voters));
+            self.handle(now, ClusterEvent::Voting(voters));
         }
         for listing in self.directory.all() {
             let Some(node) = listing.id() else { continue };
             let life = listing.life();
             let session = self.mail.reaches(&life);
+            self.log.peer_state(node, &life, listing.presence, session);
             self.leader.look(now, node, &life, listing.presence, session);
         }
     }
 
     fn gone(&mut self, now: Moment, life: &Life) {
         if let Some(node) = self.directory.living(life).and_then(|listing| listing.id()) {
+            self.log.process_ended(life);
             self.leader.process_ended(now, node, life);
         }
     }

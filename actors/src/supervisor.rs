@@ -5,6 +5,7 @@
 use crate::blobs::BlobStore;
 use crate::clock::Clock;
 use crate::counters::{COPIES, COPY_BYTES, Counter, ELECTIONS_WON, HOP_BYTES, HOPS};
+use crate::debug_log::DebugLog;
 use crate::directory::Directory;
 use crate::exchange::{Exchange, FetchError, Fetched};
 use crate::lead::Lead;
@@ -112,6 +113,7 @@ impl Activity {
 pub(crate) struct SupervisorState {
     args: SupervisorArgs,
     node: Node,
+    log: DebugLog,
     clock: Clock,
     trainers: BTreeMap<SlotId, ActorRef<TrainerMsg>>,
     /// What the slots run tells how far it is.
@@ -140,6 +142,7 @@ impl Actor for Supervisor {
         let died_with = std::mem::take(&mut args.notes.1);
         let node = Node::new(args.about.clone(), died_with);
         let mut state = SupervisorState {
+            log: DebugLog::supervisor(&args.about.life.name),
             args,
             node,
             clock: Clock::start(),
@@ -217,6 +220,7 @@ impl Actor for Supervisor {
 
 impl SupervisorState {
     fn take(&mut self, event: NodeEvent) {
+        self.log.node_event(&event);
         self.node.handle(self.clock.now(), event);
     }
 
@@ -276,6 +280,7 @@ impl SupervisorState {
     /// Carries out what the node wants.
     async fn obey(&mut self, myself: &ActorRef<SupervisorMsg>) -> Result<(), ActorProcessingErr> {
         while let Some(command) = self.node.poll() {
+            self.log.node_command(&command);
             match command {
                 NodeCommand::Prepare { study, attempt, sources } => {
                     self.prepare(myself.clone(), study, attempt, &sources);

@@ -1,5 +1,6 @@
 //! A cluster on this machine as `wallaby dev` runs it: real processes, killed and brought back.
 
+use crate::node_logs;
 use crate::process::{Finished, Invocation, Process};
 use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
@@ -28,7 +29,8 @@ impl<'a> Dev<'a> {
         nodes: &str,
         adjust: impl FnOnce(Invocation) -> Invocation,
     ) -> Self {
-        let mut process = adjust(sandbox.wallaby(&["dev", "--nodes", nodes, "--dir", "c"])).start();
+        let dev = sandbox.wallaby(&["dev", "--nodes", nodes, "--dir", "c"]);
+        let mut process = adjust(dev.variable("WALLABY_LOG", node_logs::FILTER)).start();
         while !process.next_line().expect("it becomes a cluster").starts_with("Ctrl-C") {}
         Self { sandbox, process: Some(process) }
     }
@@ -80,6 +82,17 @@ impl<'a> Dev<'a> {
 
 impl Drop for Dev<'_> {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            for entry in std::fs::read_dir(self.sandbox.path("c")).into_iter().flatten().flatten() {
+                if let Ok(log) = std::fs::read(entry.path().join("log")) {
+                    let node = entry.file_name();
+                    eprint!(
+                        "{}",
+                        node_logs::tail(&node.to_string_lossy(), &String::from_utf8_lossy(&log))
+                    );
+                }
+            }
+        }
         // Also after a failure nothing outlives the test.
         self.sandbox.wallaby(&["dev", "stop", "--dir", "c"]).finish();
     }

@@ -234,7 +234,7 @@ impl SchedulerState {
         let known = self.leader.drain(now, node);
         if known {
             let drained = Happening::NodeDrained { name };
-            self.leader.handle(now, ClusterEvent::Happened(drained, self.author.clone()));
+            self.handle(now, ClusterEvent::Happened(drained, self.author.clone()));
         }
         known
     }

@@ -9,6 +9,7 @@ use super::launch::{Launch, Loopback};
 use super::node::{Node, ending};
 use super::reference::Plot;
 use super::waiting::{DEADLINE, await_some, holds};
+use crate::node_logs;
 use crate::process::Invocation;
 use crate::sandbox::Sandbox;
 use rustix::process::Signal;
@@ -22,7 +23,7 @@ use wallaby_actors::cluster::api_types::{
 use wallaby_links::secret::Secret;
 
 /// The name of the file with the secret.
-const SECRET: &str = "cluster.secret";
+pub(crate) const SECRET: &str = "cluster.secret";
 
 /// What a cluster is to be like. Nodes are called `node1`, `node2`, …; the first ones found it and vote.
 #[derive(Debug, Clone)]
@@ -63,6 +64,7 @@ impl Layout {
             sandbox.write(&format!("{name}/node.toml"), cluster + &own);
             let mut node = Node::new(name.clone(), *address, sandbox.path(&name));
             node.variables.insert("WALLABY_FAULTS".to_owned(), self.faults.to_owned());
+            node.variables.insert("WALLABY_LOG".to_owned(), node_logs::FILTER.to_owned());
             node
         };
         let nodes = addresses.iter().zip(1..).map(node).collect();
@@ -216,6 +218,13 @@ impl Cluster {
                 self.node_mut(&name).ended().ok_or_else(|| "it runs".to_owned())
             });
             assert_eq!(status.code(), Some(0), "{name} ended with {}", ending(status));
+        }
+    }
+
+    /// Has the nodes log as they do for users, from their next start on.
+    pub(crate) fn use_default_log_filter(&mut self) {
+        for node in &mut self.nodes {
+            node.variables.remove("WALLABY_LOG");
         }
     }
 

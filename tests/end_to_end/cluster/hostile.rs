@@ -29,7 +29,10 @@ const PLOT: Plot = Plot { name: "digits", trials: 10, epochs: 3, partitions: 6 }
 
 /// A cluster that computes it, with the units that it had done when it was attacked.
 fn busy() -> (Cluster, u64) {
-    let cluster = Layout::voters(3, "delay:150").start();
+    let mut cluster = Layout::voters(3, "delay:150").set_up();
+    // These tests check that the default filter keeps strangers from flooding the log.
+    cluster.use_default_log_filter();
+    cluster.start_all();
     cluster.submit(&BEFORE, &[]);
     cluster.await_phase(BEFORE.name, StudyPhase::Ended, DEADLINE);
     cluster.submit(&PLOT, &[]);

@@ -1,5 +1,6 @@
 //! One node as a process: its configuration, its lives, its signals, its log.
 
+use crate::node_logs;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -7,9 +8,6 @@ use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-
-/// How many lines of a log are shown after a failure.
-const LINES: usize = 40;
 
 /// A node, running or not.
 pub(crate) struct Node {
@@ -51,7 +49,7 @@ impl Node {
     #[track_caller]
     pub(crate) fn start(&mut self, mut command: Command, arguments: &[&str]) {
         assert!(self.child.is_none(), "{} runs already", self.name);
-        self.began_at = self.log().len();
+        self.began_at = self.full_log().len();
         let log = OpenOptions::new().create(true).append(true).open(self.folder.join("log"));
         let log: File = log.unwrap();
         let inherited = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -117,23 +115,25 @@ impl Node {
         self.frozen = false;
     }
 
-    /// Everything it has ever said.
+    /// Everything it has ever logged, except at debug level.
     pub(crate) fn log(&self) -> String {
+        node_logs::without_debug(&self.full_log())
+    }
+
+    /// Its log, including debug level.
+    pub(crate) fn full_log(&self) -> String {
         let bytes = fs::read(self.folder.join("log")).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// What it has said in its present life, or in the last one.
     pub(crate) fn log_of_this_life(&self) -> String {
-        self.log().get(self.began_at..).unwrap_or_default().to_owned()
+        node_logs::without_debug(self.full_log().get(self.began_at..).unwrap_or_default())
     }
 
     /// The end of its log, under a headline.
     pub(crate) fn tail(&self) -> String {
-        let log = self.log();
-        let lines: Vec<&str> = log.lines().collect();
-        let last = lines[lines.len().saturating_sub(LINES)..].join("\n  ");
-        format!("--- {} ({}), the end of its log:\n  {last}\n", self.name, self.address)
+        node_logs::tail(&format!("{} ({})", self.name, self.address), &self.full_log())
     }
 }
 

@@ -1,8 +1,9 @@
 //! A cluster that nobody hurts does nothing twice; and what lost nodes leave behind is collected.
 
 use super::evidence::Allowed;
-use super::harness::Layout;
+use super::harness::{Layout, SECRET};
 use super::reference::Plot;
+use crate::debug_log::{SCHEDULER_STEPS, SUPERVISOR_STEPS, assert_logged};
 use std::time::Duration;
 
 #[test]
@@ -13,6 +14,20 @@ fn three_nodes_that_nobody_hurts_pass_every_check_and_do_nothing_twice() {
     let allowed = Allowed { garbage_max: 6, ..Allowed::default() };
     let checked = cluster.conclude_allowing(&[&plot], &allowed);
     assert_eq!((checked.repeated, checked.failures), (0, 0), "nothing was done twice: {checked:?}");
+}
+
+#[test]
+fn a_node_logs_events_and_commands_at_debug_level_and_never_its_secret() {
+    let mut cluster = Layout::voters(1, "").set_up();
+    cluster.set_variable("WALLABY_LOG", "wallaby=debug");
+    cluster.start_all();
+    let plot = Plot { trials: 2, epochs: 1, ..Plot::default() };
+    cluster.submit(&plot, &[]);
+    cluster.conclude(&plot);
+    let log = cluster.node("node1").full_log();
+    assert_logged(&log, "node1", &SCHEDULER_STEPS);
+    assert_logged(&log, "node1", &SUPERVISOR_STEPS);
+    assert!(!log.contains(cluster.sandbox.read(SECRET).trim()));
 }
 
 #[test]
