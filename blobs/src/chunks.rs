@@ -3,14 +3,16 @@
 //! backbone, for the trial's return.
 
 use super::error::BlobError;
-use super::files::{UNFINISHED, sync_folder, write_file};
+use super::files::{UNFINISHED, sync_folder};
 use super::recipe::Chunk;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wallaby_core::ids::Digest;
+use wallaby_util::atomic_file::{Access, AtomicFile, Durability};
 use wallaby_util::private;
 
 #[derive(Debug, Default)]
@@ -159,14 +161,13 @@ impl Chunks {
             return Ok(());
         }
         let aside = self.folder.join(format!("{UNFINISHED}{}", self.writes.fetch_add(1, Relaxed)));
-        let written = private::create_folder(&self.folder)
-            .and_then(|()| write_file(&aside, bytes, false))
-            .and_then(|()| fs::rename(&aside, &path));
+        let written = private::create_folder(&self.folder).and_then(|()| {
+            let mut file = AtomicFile::create(aside, Access::Private)?;
+            file.write_all(bytes)?;
+            file.commit(&path, Durability::Unsynced)
+        });
         self.usage().entry(*digest).and_modify(|usage| usage.is_durable = false);
-        written.map_err(|error| {
-            let _ = fs::remove_file(&aside);
-            BlobError::from_io(&path, error)
-        })
+        written.map(drop).map_err(|error| BlobError::from_io(&path, error))
     }
 
     pub(super) fn make_durable(&self, chunks: &[Chunk]) -> Result<(), BlobError> {

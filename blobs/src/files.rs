@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use wallaby_core::ids::Digest;
+use wallaby_util::atomic_file::{self, Durability};
 use wallaby_util::private;
 
 /// How many digits of a digest name the folder.
@@ -101,11 +102,14 @@ impl Files {
     ) -> Result<(), BlobError> {
         self.make_folder(digest)?;
         let aside = self.path_aside(digest);
-        create(&aside).and_then(|()| fs::rename(&aside, path)).map_err(|error| {
-            // The first error is the one to tell; what stays here goes at the next opening.
-            let _ = fs::remove_file(&aside);
-            BlobError::from_io(path, error)
-        })
+        // The callers fsync what must be durable, and remember which folders already are.
+        create(&aside)
+            .and_then(|()| atomic_file::replace(&aside, path, Durability::Unsynced))
+            .map_err(|error| {
+                // The first error is the one to tell; what stays here goes at the next opening.
+                let _ = fs::remove_file(&aside);
+                BlobError::from_io(path, error)
+            })
     }
 
     /// How many files were written since the opening.
@@ -303,7 +307,7 @@ fn missing_or_io(digest: &Digest, path: &Path, error: io::Error) -> BlobError {
     }
 }
 
-pub(super) fn write_file(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
+fn write_file(path: &Path, bytes: &[u8], durable: bool) -> io::Result<()> {
     let mut file = private::create(path)?;
     file.write_all(bytes)?;
     if durable { file.sync_all() } else { Ok(()) }

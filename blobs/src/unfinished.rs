@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_core::ids::Digest;
+use wallaby_util::atomic_file::{self, Durability};
 use wallaby_util::private;
 
 /// How much of a file is read at once to hash it.
@@ -141,7 +142,9 @@ impl Unfinished {
         };
         // Before it is there: from now on no earlier order removes it.
         self.store.stamps().renew(expected);
-        let named = synced.and_then(|()| fs::rename(&self.path, self.store.files.path(&expected)));
+        let path = self.store.files.path(&expected);
+        let named =
+            synced.and_then(|()| atomic_file::replace(&self.path, &path, Durability::Unsynced));
         named.map_err(|error| self.give_up(error))?;
         self.file = None;
         if durable {

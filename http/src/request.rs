@@ -1,7 +1,7 @@
 //! A request that can be repeated: it follows redirects, and is retried after transient failures.
 
 use crate::agent;
-use crate::retry::{Backoff, is_transient_error, is_transient_status};
+use crate::retry::{RetryPolicy, is_transient_error, is_transient_status};
 use crate::url::{origin, resolved};
 use std::fs::File;
 use std::io::{self, Read};
@@ -76,14 +76,14 @@ impl Request<'_> {
     /// # Errors
     /// There is none.
     pub fn send(self) -> Result<Response, Error> {
-        let mut backoff = Backoff::default();
+        let mut policy = RetryPolicy::default();
         loop {
             let result = self.follow(REDIRECTS_MAX);
             let delay = match &result {
                 Ok(response) if is_transient_status(response.status().as_u16()) => {
-                    backoff.after_status(header(response, "retry-after"))
+                    policy.after_status(header(response, "retry-after"))
                 }
-                Err(error) if error.is_transient() => backoff.without_response(),
+                Err(error) if error.is_transient() => policy.without_response(),
                 _ => None,
             };
             let Some(delay) = delay else { return result };

@@ -1,6 +1,7 @@
 //! The retry rule: which failures are transient, and how long to wait before the next attempt.
 
 use std::time::{Duration, SystemTime};
+use wallaby_util::backoff::Backoff;
 
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 
@@ -28,13 +29,18 @@ pub(crate) fn is_transient_error(error: &ureq::Error) -> bool {
 }
 
 /// Exponential backoff for one request. `None` means giving up.
-#[derive(Default)]
-pub(crate) struct Backoff {
-    retries: u32,
+pub(crate) struct RetryPolicy {
+    backoff: Backoff,
     waited: Duration,
 }
 
-impl Backoff {
+impl Default for RetryPolicy {
+    fn default() -> Self {
+        Self { backoff: Backoff::exponential(FIRST_DELAY, WAIT_MAX), waited: Duration::ZERO }
+    }
+}
+
+impl RetryPolicy {
     pub(crate) fn after_status(&mut self, retry_after: Option<&str>) -> Option<Duration> {
         let requested = retry_after.and_then(|text| match text.trim().parse() {
             Ok(seconds) => Some(Duration::from_secs(seconds)),
@@ -48,9 +54,9 @@ impl Backoff {
     }
 
     fn next(&mut self, retries_max: u32, requested: Duration) -> Option<Duration> {
-        let delay = requested.max(FIRST_DELAY * (1 << self.retries));
-        (self.retries, self.waited) = (self.retries + 1, self.waited.saturating_add(delay));
-        (self.retries <= retries_max && self.waited <= WAIT_MAX).then_some(delay)
+        let delay = requested.max(self.backoff.next_delay());
+        self.waited = self.waited.saturating_add(delay);
+        (self.backoff.retries() <= retries_max && self.waited <= WAIT_MAX).then_some(delay)
     }
 }
 
@@ -58,15 +64,15 @@ impl Backoff {
 mod tests {
     use super::*;
 
-    fn delays(mut next: impl FnMut(&mut Backoff) -> Option<Duration>) -> Vec<f64> {
-        let mut backoff = Backoff::default();
-        std::iter::from_fn(|| next(&mut backoff)).map(|it| it.as_secs_f64()).collect()
+    fn delays(mut next: impl FnMut(&mut RetryPolicy) -> Option<Duration>) -> Vec<f64> {
+        let mut policy = RetryPolicy::default();
+        std::iter::from_fn(|| next(&mut policy)).map(|it| it.as_secs_f64()).collect()
     }
 
     #[test]
     fn delays_double_and_follow_retry_after() {
         assert_eq!(delays(|it| it.after_status(None)), [0.5, 1.0, 2.0, 4.0, 8.0]);
-        assert_eq!(delays(Backoff::without_response), [0.5, 1.0]);
+        assert_eq!(delays(RetryPolicy::without_response), [0.5, 1.0]);
         assert_eq!(delays(|it| it.after_status(Some("50"))), [50.0, 50.0]);
         assert!(delays(|it| it.after_status(Some("Fri, 01 Jan 2500 00:00:00 GMT"))).is_empty());
         assert!(delays(|it| it.after_status(Some(&u64::MAX.to_string()))).is_empty());

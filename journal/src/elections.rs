@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use wallaby_core::cluster::pace::Pace;
 use wallaby_core::ids::NodeId;
+use wallaby_util::backoff::Backoff;
 use wallaby_util::jitter;
 
 /// How often a member looks whether it should stand.
@@ -30,7 +31,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// How long an election may take before the next one: several writes to several disks. After each
 /// that came to nothing it is twice as long, so that slow disks do not hold elections for ever.
 const ELECTION: Duration = Duration::from_millis(300);
-const DOUBLINGS_MAX: u32 = 3;
+const ELECTION_MAX: Duration = ELECTION.saturating_mul(8);
 
 /// How long members may take to say whether they would vote, or to hear that a leader ends, on a
 /// fast network.
@@ -51,14 +52,15 @@ pub(super) struct Candidacy {
 impl Candidacy {
     /// Stands whenever nobody leads and the others would vote for it, until the member stops.
     pub(super) async fn keep(self) {
-        let (mut chance, mut in_vain) = (jitter::up_to(CHANCE), 0);
+        let mut chance = jitter::up_to(CHANCE);
+        let mut backoff = Backoff::exponential(ELECTION, ELECTION_MAX);
         loop {
             tokio::time::sleep(LOOK).await;
             let asked = Instant::now();
             let Ok(sight) = Sight::of(&self.raft, &self.pulse).await else { return };
             self.pulse.responded(asked.elapsed());
             let Sight { silence, led, leads, lease, .. } = sight;
-            let election = ELECTION * (1 << in_vain) + self.pulse.paced(Pace::election_delay);
+            let election = backoff.peek() + self.pulse.paced(Pace::election_delay);
             let patience = chance + if led { lease } else { election };
             let misses = led && !leads && silence >= patience;
             self.misses_leader.send_if_modified(|told| std::mem::replace(told, misses) != misses);
@@ -66,13 +68,15 @@ impl Candidacy {
                 // Others may hear it and follow, although nothing comes of what it decides.
                 abdicate(self.node, &self.raft, &self.pulse).await;
             } else if leads || silence < patience {
-                in_vain = if led { 0 } else { in_vain };
+                if led {
+                    backoff.reset();
+                }
                 continue;
             } else if self.is_wanted().await {
                 if self.raft.trigger().elect().await.is_err() {
                     return;
                 }
-                in_vain = (in_vain + 1).min(DOUBLINGS_MAX);
+                backoff.next_delay();
             }
             chance = jitter::up_to(CHANCE);
             tokio::time::sleep(chance).await;

@@ -20,6 +20,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use wallaby_core::cluster::ClusterId;
+use wallaby_util::atomic_file::{self, Access, Durability};
 use wallaby_util::private;
 
 /// The subfolder that keeps the original, which the old release can still open.
@@ -98,7 +99,7 @@ fn migrate(folder: &Path, kind: Kind) -> Result<Option<PathBuf>, JournalError> {
             return Ok(None);
         }
         keep_original(folder).map_err(failed)?;
-        fs::rename(&temporary, &journal).and_then(|()| sync(folder)).map_err(failed)?;
+        atomic_file::replace(&temporary, &journal, Durability::Synced).map_err(failed)?;
         Ok(Some(folder.join(ORIGINAL)))
     };
     let migrated = migrate();
@@ -158,9 +159,6 @@ fn read_json(path: &Path) -> Option<Json> {
 }
 
 fn replace(path: &Path, content: &Json) -> Result<(), JournalError> {
-    let temporary = path.with_extension("json.new");
-    private::write(&temporary, format!("{content:#}").as_bytes())
-        .and_then(|()| sync(&temporary))
-        .and_then(|()| fs::rename(&temporary, path))
+    atomic_file::write(path, format!("{content:#}").as_bytes(), Access::Private)
         .map_err(|error| JournalError::from_storage(path, error))
 }

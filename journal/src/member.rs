@@ -24,6 +24,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use wallaby_core::cluster::pace::Pace;
 use wallaby_core::ids::{NodeId, Seq, Term};
+use wallaby_util::backoff::Backoff;
 
 /// A member that stands alone is elected in a few fsyncs; a disk slower than this is broken.
 const ELECTION_MS_MAX: u64 = 30_000;
@@ -180,6 +181,7 @@ impl Member {
     /// was committed before. Returns the term of that lead.
     pub(super) async fn confirm(&self, limit: Duration) -> Result<Term, JournalError> {
         let deadline = Instant::now() + limit + self.pulse.paced(Pace::election_delay);
+        let mut backoff = Backoff::constant(BETWEEN_TRIES);
         loop {
             let confirmed = timeout_at(deadline, self.raft.ensure_linearizable()).await;
             match confirmed.map_err(|_| self.no_quorum())? {
@@ -189,10 +191,11 @@ impl Member {
                 Ok(None) => return Err(self.stopped(&"nothing is committed")),
                 Err(error) => return Err(self.stopped(&error)),
             }
-            if Instant::now() + BETWEEN_TRIES >= deadline {
+            let delay = backoff.next_delay();
+            if Instant::now() + delay >= deadline {
                 return Err(self.no_quorum());
             }
-            tokio::time::sleep(BETWEEN_TRIES).await;
+            tokio::time::sleep(delay).await;
         }
     }
 

@@ -11,7 +11,7 @@ use openraft::error::{
     Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Timeout,
     Unreachable,
 };
-use openraft::network::{Backoff, RPCOption, RPCTypes};
+use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
@@ -22,6 +22,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_core::ids::NodeId;
+use wallaby_util::backoff::Backoff;
 
 /// How long a member that cannot be reached is left alone.
 const BACKOFF: Duration = Duration::from_millis(200);
@@ -152,14 +153,14 @@ impl Peer {
         piece: &Piece,
         timeout: Duration,
     ) -> Result<Taken, StreamingError<Types, Fatal<u64>>> {
-        let mut tries = 1;
+        let mut backoff = Backoff::constant(BETWEEN_TRIES).with_max_retries(TRIES_OF_A_PIECE - 1);
         loop {
-            match self.call(Call::Snapshot, encode(piece), timeout).await {
+            let failure = match self.call(Call::Snapshot, encode(piece), timeout).await {
                 Ok(taken) => return Ok(taken),
-                Err(failure) if tries >= TRIES_OF_A_PIECE => return Err(self.failed(&failure)),
-                Err(_) => tries += 1,
-            }
-            tokio::time::sleep(BETWEEN_TRIES).await;
+                Err(failure) => failure,
+            };
+            let Some(delay) = backoff.try_next_delay() else { return Err(self.failed(&failure)) };
+            tokio::time::sleep(delay).await;
         }
     }
 }
@@ -198,7 +199,7 @@ impl RaftNetwork<Types> for Peer {
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
+    fn backoff(&self) -> openraft::network::Backoff {
+        openraft::network::Backoff::new(std::iter::repeat(BACKOFF))
     }
 }

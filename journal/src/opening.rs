@@ -10,6 +10,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use wallaby_util::atomic_file::{self, Durability};
 use wallaby_util::private;
 
 /// Pages that the storage layer keeps in memory.
@@ -59,11 +60,12 @@ fn name_it(aside: &Path, path: &Path) -> io::Result<()> {
     match fs::hard_link(aside, path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
         // The file system has no hard links. The lock of the folder keeps other processes out.
-        Err(_) if !path.try_exists()? => fs::rename(aside, path)?,
+        Err(_) if !path.try_exists()? => {
+            return atomic_file::replace(aside, path, Durability::Synced);
+        }
         done => done?,
     }
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    atomic_file::sync_parent(path)
 }
 
 /// Opens an existing file and verifies the checksum of every page in use.

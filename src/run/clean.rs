@@ -7,7 +7,6 @@ use crate::run::folder::{LABEL, LOGS, Lock, RunFolder, TENSORBOARD, weigh};
 use crate::run::orders::{self, is_order};
 use crate::run::recorded::Recorded;
 use crate::run::results;
-use crate::system::whole_file::aside;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -16,6 +15,7 @@ use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::journal::format1::ORIGINAL;
 use wallaby_core::ids::Digest;
 use wallaby_core::study::Phase;
+use wallaby_util::atomic_file::temporary_path;
 
 /// The folders that Wallaby makes in a run folder. Others may have put something into them.
 const FOLDERS: [&str; 9] =
@@ -190,8 +190,10 @@ fn own(folder: &RunFolder) -> Vec<PathBuf> {
     let slots = entries(&folder.join("running")).into_iter().filter(|path| is_slot(path));
     let orders = entries(&folder.join(orders::FOLDER)).into_iter().filter(|it| is_order(it));
     let journals = entries(folder.path()).into_iter().filter(|path| is_journal_aside(path));
-    let files =
-        FILES.map(|name| folder.join(name)).into_iter().flat_map(|path| [aside(&path), path]);
+    let files = FILES
+        .map(|name| folder.join(name))
+        .into_iter()
+        .flat_map(|path| [temporary_path(&path), path]);
     let of_best = [results::FILES, results::FINAL, results::CODE, ORIGINALS]
         .into_iter()
         .flat_map(|name| below(&folder.join(name)));

@@ -19,15 +19,16 @@
 pub use crate::error::folder::{FORMAT, FolderError};
 pub(crate) use crate::error::folder::{command_on, resume_command};
 
-use crate::system::whole_file::{self, sync_name_of};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::ids::Digest;
+use wallaby_util::atomic_file::{self, Access};
+use wallaby_util::backoff::Backoff;
 
 /// Where runs lie unless it is said otherwise.
 pub(crate) const RUNS: &str = "runs";
@@ -77,15 +78,13 @@ pub struct Lock(#[allow(dead_code, reason = "held, not used")] File);
 
 /// Takes a lock that only readers have, who do not keep it for long; false if somebody has it who does.
 fn wait_for_readers(lock: &File) -> bool {
-    let began = Instant::now();
+    let mut backoff = Backoff::constant(Duration::from_millis(5)).with_timeout(READERS_WAIT);
     while lock.try_lock_shared().is_ok() && lock.unlock().is_ok() {
         if lock.try_lock().is_ok() {
             return true;
         }
-        if began.elapsed() > READERS_WAIT {
-            break;
-        }
-        std::thread::sleep(Duration::from_millis(5));
+        let Some(delay) = backoff.try_next_delay() else { break };
+        std::thread::sleep(delay);
     }
     false
 }
@@ -230,7 +229,7 @@ impl RunFolder {
         let exists = |path: &Path| path.as_os_str().is_empty() || path.exists();
         let missing = self.0.ancestors().take_while(|path| !exists(path)).count();
         fs::create_dir_all(&self.0)?;
-        self.0.ancestors().take(missing).try_for_each(sync_name_of)
+        self.0.ancestors().take(missing).try_for_each(atomic_file::sync_parent)
     }
 
     /// Writes `run.json`.
@@ -259,7 +258,7 @@ impl RunFolder {
     ) -> Result<(), FolderError> {
         let path = self.join(name);
         let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
-        let written = folder.and_then(|()| whole_file::write_from(&path, content));
+        let written = folder.and_then(|()| atomic_file::write(&path, content, Access::Umask));
         written.map_err(|source| FolderError::File { path, source })
     }
 

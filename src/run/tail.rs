@@ -7,13 +7,12 @@
 //! each record behind its length (u32).
 
 use super::folder::RunFolder;
-use crate::system::whole_file::aside;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
-use wallaby_actors::private;
 use wallaby_core::encoding::{Format, encode};
 use wallaby_core::record::Entry;
+use wallaby_util::atomic_file::{Access, AtomicFile, Durability, temporary_path};
 
 pub(crate) const FILE: &str = "journal.tail";
 
@@ -52,9 +51,9 @@ impl TailWriter {
     fn rotate(&mut self) {
         let header = [&std::process::id().to_le_bytes()[..], &self.next.to_le_bytes()].concat();
         let create = || -> io::Result<File> {
-            let mut file = private::create(&aside(&self.path))?;
+            let mut file = AtomicFile::create(temporary_path(&self.path), Access::Private)?;
             file.write_all(&header)?;
-            fs::rename(aside(&self.path), &self.path).map(|()| file)
+            file.commit(&self.path, Durability::Unsynced)
         };
         (self.file, self.bytes) = (create().ok(), 0);
         if self.file.is_none() {
@@ -65,7 +64,7 @@ impl TailWriter {
     fn remove(&mut self) {
         self.file = None;
         // Readers ignore the file of a process that no longer holds the run.
-        let _ = (fs::remove_file(&self.path), fs::remove_file(aside(&self.path)));
+        let _ = fs::remove_file(&self.path);
     }
 }
 

@@ -1,6 +1,8 @@
 //! File and retry helpers that several crates share. Depends on no other crate of Wallaby, and on
 //! no async runtime.
 
+pub mod atomic_file;
+pub mod backoff;
 pub mod jitter;
 pub mod private;
 #[doc(hidden)]

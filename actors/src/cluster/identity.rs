@@ -8,12 +8,13 @@
 use crate::journal::format1;
 use crate::private;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 use wallaby_core::cluster::ClusterId;
 use wallaby_core::ids::NodeId;
+use wallaby_util::atomic_file::{self, Access};
 
 /// The version of the file that this build writes, and the newest it reads.
 const FORMAT: u32 = 2;
@@ -127,15 +128,11 @@ impl Identity {
 
     /// Writes the file: aside, then renamed, durable once this returns.
     pub(crate) fn write(&self, folder: &Path) -> Result<(), IdentityError> {
-        let (path, aside) = (folder.join(FILE), folder.join(format!("{FILE}.new")));
+        let path = folder.join(FILE);
         let text = serde_json::to_string_pretty(self).expect("texts and numbers are JSON");
         let write = || -> io::Result<()> {
             private::create_folder(folder)?;
-            let mut file = private::create(&aside)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&aside, &path)?;
-            File::open(folder)?.sync_all()
+            atomic_file::write(&path, text.as_bytes(), Access::Private)
         };
         write().map_err(|source| IdentityError::File { path: path.clone(), source })
     }

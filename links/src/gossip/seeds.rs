@@ -10,6 +10,7 @@ use std::{
 
 use tokio::{net::lookup_host, sync::Notify, task::JoinSet, time::timeout};
 use tracing::{info, warn};
+use wallaby_util::backoff::Backoff;
 
 /// How long one look-up may take.
 const LOOKUP: Duration = Duration::from_secs(5);
@@ -78,7 +79,7 @@ pub(crate) async fn resolve(host: &str) -> Result<BTreeSet<SocketAddr>, String> 
 }
 
 async fn keep_looking_up(seed: String, found: Found, news: Arc<Notify>) {
-    let mut retry = RETRY_MIN;
+    let mut backoff = Backoff::exponential(RETRY_MIN, REFRESH);
     let mut complained = false;
     loop {
         match resolve(&seed).await {
@@ -89,15 +90,14 @@ async fn keep_looking_up(seed: String, found: Found, news: Arc<Notify>) {
                 if store(&found, &seed, addresses) {
                     news.notify_one();
                 }
-                retry = RETRY_MIN;
+                backoff.reset();
                 tokio::time::sleep(REFRESH).await;
             }
             Err(error) => {
                 if !std::mem::replace(&mut complained, true) {
                     warn!(seed, error, "the seed does not resolve; trying again");
                 }
-                tokio::time::sleep(retry).await;
-                retry = (retry * 2).min(REFRESH);
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         }
     }

@@ -7,13 +7,14 @@ use super::{ClusterNodeError, boot};
 use crate::blobs::BlobStore;
 use crate::cluster::identity::Identity;
 use crate::journal::{Journal, JournalError, raise_term, read_written};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thiserror::Error;
 use wallaby_core::cluster::{ClusterId, ClusterRecord, Members};
 use wallaby_core::ids::Term;
+use wallaby_util::atomic_file::{self, Durability};
 
 /// The journal's name in the data folder.
 const JOURNAL: &str = "journal.redb";
@@ -201,8 +202,7 @@ impl Refounding {
                 fs::hard_link(&journal, &former)
                     .or_else(|_| fs::copy(&journal, &former).map(drop))?;
             }
-            fs::rename(&self.aside, &journal)?;
-            File::open(&self.folder.path)?.sync_all()
+            atomic_file::replace(&self.aside, &journal, Durability::Synced)
         };
         name().map_err(|source| trouble(&journal, source))?;
         self.me.write(&self.folder.path).map_err(ClusterNodeError::from)?;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use wallaby_core::ids::NodeId;
 use wallaby_links::peers::{LinkError, Peers};
+use wallaby_util::backoff::Backoff;
 
 /// How long a seed may take to answer.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -92,6 +93,7 @@ impl Seeds {
 
     /// Asks one seed until it answers.
     async fn ask_one(self, asker: Asker, seed: String) {
+        let mut backoff = Backoff::constant(AGAIN);
         while !asker.fail.is_closed() {
             match asker.look_at(&seed).await {
                 Ok(found @ Seed::Runs(_)) => return self.note(&seed, found),
@@ -109,7 +111,7 @@ impl Seeds {
                 }
             }
             // It is not there yet.
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 }

@@ -10,7 +10,7 @@ use wallaby_links::peers::{LinkError, Peers};
 
 use super::line::{self, Lines};
 use super::manager::Note;
-use wallaby_util::jitter;
+use wallaby_util::backoff::Backoff;
 
 /// How long a connection may take, and its session after that.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
@@ -34,7 +34,7 @@ impl Dialler {
     /// Dials whenever the node is not up, for the first time after `first`. Ends with the manager.
     pub(super) async fn run(self, mut up: watch::Receiver<bool>, first: Duration) {
         let mut wait = first;
-        let mut pause = PAUSE_FIRST;
+        let mut backoff = Backoff::exponential(PAUSE_FIRST, PAUSE_MAX).with_jitter();
         let mut complained = false;
         while up.wait_for(|up| !up).await.is_ok() {
             sleep(wait).await;
@@ -44,7 +44,7 @@ impl Dialler {
             match self.dial().await {
                 Ok(label) => {
                     if timeout(READY_MAX, up.wait_for(|up| *up)).await.is_ok() {
-                        pause = PAUSE_FIRST;
+                        backoff.reset();
                     } else {
                         tracing::debug!("no session with {} within {READY_MAX:?}", self.name);
                         let _ = self.notes.send(Note::GivenUp { label });
@@ -52,8 +52,7 @@ impl Dialler {
                 }
                 Err(error) => self.complain(&error, &mut complained),
             }
-            wait = pause + jitter::up_to(pause);
-            pause = (2 * pause).min(PAUSE_MAX);
+            wait = backoff.next_delay();
         }
     }
 
