@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::Method;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use wallaby_core::cluster::StudyId;
@@ -19,6 +19,7 @@ use wallaby_core::ids::Digest;
 use wallaby_core::record::FORMAT;
 use wallaby_core::record::{Creation, Entry, Manifest, Record};
 use wallaby_links::peers::Peers;
+use wallaby_util::backoff::Backoff;
 
 /// How long a node may take to say what a study is made of.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -99,7 +100,7 @@ impl Workbenches {
 
     /// What a study is made of: from this node's journal, or from whoever answers.
     async fn learn(&self, study: StudyId) -> Result<Creation, String> {
-        let deadline = Instant::now() + LEARN;
+        let mut backoff = Backoff::constant(AGAIN).with_timeout(LEARN);
         loop {
             let recorded = self.history.get().and_then(|history| {
                 history.read(|catalog| Some(catalog.study(study)?.study.creation.clone()))
@@ -109,10 +110,10 @@ impl Workbenches {
                 None => self.ask(study).await,
             };
             // A new leader may be on its way, and followers may not have the study yet.
-            if learnt.is_ok() || Instant::now() > deadline {
-                return learnt;
+            match backoff.try_next_delay() {
+                Some(delay) if learnt.is_err() => tokio::time::sleep(delay).await,
+                _ => return learnt,
             }
-            tokio::time::sleep(AGAIN).await;
         }
     }
 

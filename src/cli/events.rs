@@ -12,6 +12,7 @@ use std::time::Duration;
 use wallaby_actors::cluster::api_types::EventInfo;
 use wallaby_core::ids::Moment;
 use wallaby_train::Registry;
+use wallaby_util::backoff::Backoff;
 
 /// How long one question waits for the next event.
 const WAIT: Duration = Duration::from_secs(5);
@@ -45,19 +46,21 @@ pub(super) fn events(args: &EventsArgs, registry: &Registry) -> Outcome {
     let service = connect(&args.cluster, registry)?;
     // Learns the other nodes, to ask them if this one fails.
     service.nodes()?;
-    let (mut next, mut has_warned) = (0, false);
+    let mut next = 0;
+    let mut backoff = Backoff::constant(PAUSE);
     loop {
         let events = match service.events(next, if args.follow { WAIT } else { Duration::ZERO }) {
             Err(Error::Cluster(error)) if args.follow && error.is_outage() => {
-                if !std::mem::replace(&mut has_warned, true) {
+                if backoff.retries() == 0 {
                     report(&error.to_string());
                 }
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(backoff.next_delay());
                 continue;
             }
             events => events?,
         };
-        (next, has_warned) = (events.last().map_or(next, |last| last.number + 1), false);
+        next = events.last().map_or(next, |last| last.number + 1);
+        backoff.reset();
         let lines: String = events.iter().map(|event| line(event, args.json)).collect();
         match std::io::stdout().write_all(lines.as_bytes()) {
             Ok(()) if args.follow => {}

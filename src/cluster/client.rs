@@ -24,6 +24,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use wallaby_links::peers::{Answer, LinkError};
+use wallaby_util::backoff::Backoff;
 
 /// How long it is waited for a leader, if nobody says otherwise.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
@@ -170,6 +171,7 @@ impl Client {
         let began = Instant::now();
         // What was said when a change was asked for that may be made all the same.
         let mut doubt: Option<String> = None;
+        let mut backoff = Backoff::constant(PAUSE);
         loop {
             let round = Instant::now();
             let said = match self.ask_each(&question).await {
@@ -200,7 +202,7 @@ impl Client {
                     _ => ClusterError::NoLeader { waited, words: said },
                 });
             }
-            sleep(PAUSE).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 

@@ -1,13 +1,12 @@
 //! A study of a cluster for commands that read run folders: its records are at hand, its blobs
 //! come when they are needed, into a folder for the moment.
 
-use super::records::{OUTAGE_MAX, PAUSE};
+use super::records::{OUTAGE_BACKOFF, OUTAGE_MAX};
 use super::{Client, ClusterError, RemoteStudy, block_on};
 use crate::error::Error;
 use crate::system::scratch::Scratch;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::cluster::api_types::StudyInfo;
 use wallaby_core::ids::Digest;
@@ -74,14 +73,15 @@ pub(crate) async fn bring(
 ) -> Result<Brought, Error> {
     let mut came = Brought::default();
     let mut wanted: Vec<Digest> = digests.filter(|digest| !store.contains(digest)).collect();
-    let mut outage: Option<Instant> = None;
+    let mut backoff = OUTAGE_BACKOFF;
+    let mut has_warned = false;
     loop {
         let mut later: Vec<(Digest, ClusterError)> = Vec::new();
         for digest in wanted {
             if client.bring(digest, store).await.unwrap_or(false) {
                 store.make_durable(&digest)?;
                 came.bytes += store.len(&digest)?;
-                outage = outage.map(|_| Instant::now());
+                backoff.reset();
                 continue;
             }
             // This way goes around corrupt copies, and says what is wrong.
@@ -89,7 +89,7 @@ pub(crate) async fn bring(
                 Ok(bytes) => {
                     came.bytes += bytes.len() as u64;
                     store.put(bytes, true)?;
-                    outage = outage.map(|_| Instant::now());
+                    backoff.reset();
                 }
                 Err(error @ (ClusterError::NoBlob { .. } | ClusterError::BlobDamaged { .. })) => {
                     came.missing.push(error.to_string());
@@ -100,10 +100,10 @@ pub(crate) async fn bring(
         }
         let (Some((_, why)), Some(warn)) = (later.first(), warn) else { return Ok(came) };
         let (blobs, most) = (later.len(), OUTAGE_MAX.as_secs());
-        if outage.is_none() {
+        if !std::mem::replace(&mut has_warned, true) {
             warn(&format!("waits up to {most} s for {blobs} blobs that are out of reach: {why}"));
         }
-        if outage.get_or_insert_with(Instant::now).elapsed() > OUTAGE_MAX {
+        let Some(delay) = backoff.try_next_delay() else {
             // Who has nothing of a cluster at all has no use for the rest.
             if let Some(at) =
                 later.iter().position(|(_, it)| !matches!(it, ClusterError::BlobAway { .. }))
@@ -112,8 +112,8 @@ pub(crate) async fn bring(
             }
             came.missing.extend(later.into_iter().map(|(_, why)| why.to_string()));
             return Ok(came);
-        }
+        };
         wanted = later.into_iter().map(|(digest, _)| digest).collect();
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(delay).await;
     }
 }

@@ -6,6 +6,7 @@ use crate::error::Error;
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use wallaby_util::atomic_file::{AtomicFile, Durability};
 
 /// See the module.
 #[derive(Serialize, Deserialize)]
@@ -51,9 +52,9 @@ impl Login {
         std::fs::create_dir_all(folder).map_err(refused)?;
         forget(file)?;
         let text = serde_json::to_string_pretty(self).expect("texts are JSON");
-        let mut private = tempfile::NamedTempFile::new_in(folder).map_err(refused)?;
+        let mut private = AtomicFile::unique_in(folder).map_err(refused)?;
         private.write_all(text.as_bytes()).map_err(refused)?;
-        private.persist(file).map(|_| ()).map_err(|error| refused(error.error))
+        private.commit(file, Durability::Unsynced).map(drop).map_err(refused)
     }
 }
 

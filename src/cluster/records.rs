@@ -3,10 +3,11 @@
 use super::{Client, ClusterError};
 use crate::error::Error;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use wallaby_actors::cluster::api_types::StudyInfo;
 use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
+use wallaby_util::backoff::Backoff;
 
 /// How long a cluster may be out of reach before those who watch a study give up: longer than
 /// all nodes take to start again.
@@ -71,6 +72,9 @@ impl RemoteStudy {
     }
 }
 
+/// How requests are retried during an outage.
+pub(super) const OUTAGE_BACKOFF: Backoff = Backoff::constant(PAUSE).with_timeout(OUTAGE_MAX);
+
 /// Asks again and again through an outage of up to a minute, of which `warn` is told once.
 ///
 /// # Errors
@@ -79,17 +83,15 @@ pub(crate) async fn patiently<T>(
     ask: impl AsyncFn() -> Result<T, ClusterError>,
     warn: impl Fn(&ClusterError),
 ) -> Result<T, ClusterError> {
-    let mut began = None;
+    let mut backoff = OUTAGE_BACKOFF;
     loop {
         match ask().await {
             Err(error) if error.is_outage() => {
-                if began.is_none() {
+                if backoff.retries() == 0 {
                     warn(&error);
                 }
-                if began.get_or_insert_with(Instant::now).elapsed() > OUTAGE_MAX {
-                    return Err(error);
-                }
-                tokio::time::sleep(PAUSE).await;
+                let Some(delay) = backoff.try_next_delay() else { return Err(error) };
+                tokio::time::sleep(delay).await;
             }
             answered => return answered,
         }

@@ -23,6 +23,7 @@ use wallaby_core::record::Entry;
 use wallaby_core::study::Phase;
 use wallaby_journal::journal_of;
 use wallaby_train::Registry;
+use wallaby_util::atomic_file::{self, Durability};
 
 /// Records in one commit.
 const BATCH: usize = 1000;
@@ -148,7 +149,7 @@ async fn replace_journal(folder: &RunFolder, entries: &[Entry]) -> Result<(), Er
         journal.append(batch.to_vec()).await?;
     }
     journal.close().await?;
-    Ok(std::fs::rename(&aside, folder.journal()).map_err(refused)?)
+    Ok(atomic_file::replace(&aside, &folder.journal(), Durability::Unsynced).map_err(refused)?)
 }
 
 fn leave_results(

@@ -12,12 +12,14 @@ use tokio::task::JoinSet;
 use wallaby_actors::cluster::api_types::{Created, Holder, PlanRequest, PlannedBlob, StudyPhase};
 use wallaby_core::ids::Digest;
 use wallaby_core::record;
+use wallaby_util::backoff::Backoff;
 
 /// Uploads at the same time.
 const UPLOADS: usize = 4;
 
 /// How often a study is planned anew because data that was there has gone.
-const ROUNDS_MAX: usize = 3;
+const CONFLICT_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_secs(1), Duration::from_secs(2)).with_max_retries(2);
 
 /// How long the nodes may take to make another copy of its data before it is looked whether some
 /// of it has gone with a node.
@@ -119,19 +121,20 @@ impl Submission {
         mut upload: Upload,
         show: &impl Fn(Upload),
     ) -> Result<(Created, Upload), Error> {
-        let mut round = 1;
+        let mut backoff = CONFLICT_BACKOFF;
         loop {
             upload = self.bring(client, upload, show).await?;
             match client.create(&self.name, self.priority, &self.prepared.creation).await {
                 // A node that had some of the data may have gone since; of a name that is taken
                 // the plan will tell.
-                Err(ClusterError::Refused { status: CONFLICT, .. }) if round < ROUNDS_MAX => {
+                Err(ClusterError::Refused { status: CONFLICT, .. })
+                    if let Some(delay) = backoff.try_next_delay() =>
+                {
                     // Or it has just joined, and the leader has not heard from it yet.
-                    tokio::time::sleep(std::time::Duration::from_secs(round as u64)).await;
+                    tokio::time::sleep(delay).await;
                 }
                 created => return Ok((created?, upload)),
             }
-            round += 1;
         }
     }
 

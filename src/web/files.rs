@@ -17,6 +17,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 use tokio::task::block_in_place;
+use wallaby_util::atomic_file::{AtomicFile, Durability};
 
 /// Their folder among the runs.
 pub(super) const FOLDER: &str = "files";
@@ -66,7 +67,7 @@ async fn keep(
     if service.is_node() {
         block_in_place(|| remove_old(&folder));
     }
-    let mut file = tempfile::NamedTempFile::new_in(&folder).map_err(failed)?;
+    let mut file = AtomicFile::unique_in(&folder).map_err(failed)?;
     let (mut digest, mut length) = (blake3::Hasher::new(), 0);
     while let Some(frame) = body.frame().await {
         let frame =
@@ -88,7 +89,7 @@ async fn keep(
     let folder = folder.join(&digest.finalize().to_hex()[..16]);
     std::fs::create_dir_all(&folder).map_err(failed)?;
     let path = folder.join(&name);
-    file.persist(&path).map_err(|error| failed(error.error))?;
+    file.commit(&path, Durability::Unsynced).map_err(failed)?;
     Ok(Json(Uploaded { path: path.display().to_string() }))
 }
 

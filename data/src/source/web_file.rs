@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use wallaby_http::{Payload, Request, Response, header, redacted};
+use wallaby_util::atomic_file::{self, Durability};
 
 /// How often a download may break off without a byte received.
 const TRIES: u32 = 2;
@@ -180,8 +181,9 @@ impl Cached {
             return Err(ErrorKind::UnexpectedEof.into());
         }
         // In this order, a file never has the mark of a newer one.
-        fs::rename(&self.partial, &self.whole)?;
-        fs::rename(beside(&self.partial, "mark"), beside(&self.whole, "mark"))
+        atomic_file::replace(&self.partial, &self.whole, Durability::Unsynced)?;
+        let mark = beside(&self.partial, "mark");
+        atomic_file::replace(&mark, &beside(&self.whole, "mark"), Durability::Unsynced)
     }
 }
 

@@ -7,16 +7,15 @@ use crate::error::Error;
 use crate::system::scratch::Scratch;
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tar::{Builder, Header};
 use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::clock::Clock;
-use wallaby_actors::private;
 use wallaby_core::ids::Digest;
 use wallaby_core::study::Study;
+use wallaby_util::atomic_file::{Access, AtomicFile, Durability, temporary_path};
 
 /// How large a piece of records becomes.
 const PIECE_BYTES: usize = 1 << 20;
@@ -123,8 +122,7 @@ impl Pieces {
 /// The file: written aside, and named when it is whole.
 struct Archive {
     path: PathBuf,
-    aside: PathBuf,
-    tar: Option<Builder<BufWriter<File>>>,
+    tar: Builder<BufWriter<AtomicFile>>,
 }
 
 impl Archive {
@@ -133,19 +131,16 @@ impl Archive {
             let path = path.display();
             return Err(Error::Usage(format!("{path} already exists, expected a new file")));
         }
-        let mut aside = path.as_os_str().to_owned();
-        aside.push(".new");
-        let aside = PathBuf::from(aside);
-        let file = private::create(&aside).map_err(|source| Error::file(path, source))?;
-        Ok(Self { path: path.to_owned(), aside, tar: Some(Builder::new(BufWriter::new(file))) })
+        let file = AtomicFile::create(temporary_path(path), Access::Private)
+            .map_err(|source| Error::file(path, source))?;
+        Ok(Self { path: path.to_owned(), tar: Builder::new(BufWriter::new(file)) })
     }
 
     fn add(&mut self, name: &str, length: u64, content: impl Read) -> Result<(), Error> {
         let mut header = Header::new_gnu();
         header.set_size(length);
         header.set_mode(0o600);
-        let tar = self.tar.as_mut().expect("it is open until it is finished");
-        let added = tar.append_data(&mut header, name, content);
+        let added = self.tar.append_data(&mut header, name, content);
         added.map_err(|source| Error::file(&self.path, source))
     }
 
@@ -155,22 +150,11 @@ impl Archive {
     }
 
     /// Gives the file its name; its length.
-    fn finish(mut self) -> Result<u64, Error> {
-        let tar = self.tar.take().expect("it is open until it is finished");
+    fn finish(self) -> Result<u64, Error> {
         let finish = || -> io::Result<u64> {
-            let mut buffer = tar.into_inner()?;
-            buffer.flush()?;
-            buffer.get_ref().sync_all()?;
-            std::fs::rename(&self.aside, &self.path)?;
-            Ok(self.path.metadata()?.len())
+            let file = self.tar.into_inner()?.into_inner()?;
+            Ok(file.commit(&self.path, Durability::Synced)?.metadata()?.len())
         };
         finish().map_err(|source| Error::file(&self.path, source))
-    }
-}
-
-impl Drop for Archive {
-    fn drop(&mut self) {
-        // There is none if it has its name.
-        let _ = std::fs::remove_file(&self.aside);
     }
 }

@@ -9,7 +9,8 @@ use std::io::{Read, Seek, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use wallaby_util::backoff::Backoff;
 
 /// How many lines of a log are shown of a node that did not start.
 const LINES: usize = 5;
@@ -93,18 +94,20 @@ impl NodeProcess {
         let open =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
         let file = open.map_err(trouble)?;
-        let began = Instant::now();
+        let mut backoff = Backoff::constant(Duration::from_millis(5)).with_timeout(LOCK_WAIT);
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(file),
                 Err(TryLockError::Error(source)) => return Err(trouble(source)),
-                Err(TryLockError::WouldBlock) if began.elapsed() > LOCK_WAIT => {
+                Err(TryLockError::WouldBlock) if let Some(delay) = backoff.try_next_delay() => {
+                    std::thread::sleep(delay)
+                }
+                Err(TryLockError::WouldBlock) => {
                     let process =
                         read_pid(&path).map_or_else(|| "?".to_owned(), |pid| pid.to_string());
                     let name = &self.name;
                     return Err(Error::Usage(format!("{name} runs already, as process {process}")));
                 }
-                Err(TryLockError::WouldBlock) => std::thread::sleep(Duration::from_millis(5)),
             }
         }
     }
