@@ -5,7 +5,7 @@ mod bench;
 mod best;
 mod check;
 mod clean;
-mod cluster;
+mod cluster_init;
 mod completions;
 mod conclusion;
 mod delete;
@@ -105,7 +105,7 @@ enum Command {
     Worker(worker::WorkerArgs),
     Verify(verify::VerifyArgs),
     Clean(clean::CleanArgs),
-    Cluster(cluster::ClusterCommand),
+    Cluster(cluster_init::ClusterCommand),
     Node(node::NodeArgs),
     Nodes(nodes::NodesArgs),
     Members(members::MembersArgs),
@@ -234,7 +234,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Clean(args) => clean::clean(&args),
         Command::Completions(args) => completions::completions(&args),
         Command::Man(args) => man::man(&args),
-        Command::Cluster(args) => cluster::cluster(&args),
+        Command::Cluster(args) => cluster_init::cluster(&args),
         Command::Node(args) => node::node(&args, &registry),
         Command::Nodes(args) => nodes::nodes(&args, &registry),
         Command::Members(args) => members::members(&args, &registry),

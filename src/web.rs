@@ -2,9 +2,9 @@
 //! service and serialise; `web/routes.rs` lists them.
 
 mod changes;
-mod cluster;
 mod files;
 mod guard;
+mod node_proxy;
 mod openapi;
 mod pages;
 mod problem;
@@ -185,7 +185,7 @@ fn serve(
 fn router(site: Site) -> Router {
     let calls = routes::api().into_router().merge(changes::router()).merge(files::router());
     pages::router()
-        .merge(cluster::router())
+        .merge(node_proxy::router())
         .nest("/api/v1", calls)
         .fallback(|| async { Problem::no_endpoint() })
         .method_not_allowed_fallback(|| async {

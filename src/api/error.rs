@@ -1,11 +1,11 @@
 //! Everything that ends a command early, with the exit code that scripts rely on.
 
-mod cluster;
+mod cluster_client;
 mod failure;
 pub(crate) mod folder;
 mod refusal;
 
-pub use cluster::ClusterError;
+pub use cluster_client::ClusterError;
 pub use failure::Failure;
 pub(crate) use failure::Kind;
 

@@ -1,7 +1,7 @@
 //! `wallaby bench`: how fast Wallaby decides and trains, and how good its searches are.
 
-mod cluster;
 mod dispatch;
+mod live_cluster;
 mod makespan;
 mod measure;
 mod python;
@@ -30,7 +30,7 @@ pub(super) struct BenchArgs {
 enum What {
     Schedule(schedule::ScheduleArgs),
     Dispatch(dispatch::DispatchArgs),
-    Cluster(cluster::ClusterBenchArgs),
+    Cluster(live_cluster::ClusterBenchArgs),
     Python(python::PythonArgs),
     Search(search::SearchArgs),
     Train(train::TrainArgs),
@@ -40,7 +40,7 @@ pub(super) fn bench(args: &BenchArgs, registry: &Registry) -> Outcome {
     match &args.what {
         What::Schedule(args) => schedule::schedule(args),
         What::Dispatch(args) => dispatch::dispatch(args),
-        What::Cluster(args) => cluster::cluster(args, registry),
+        What::Cluster(args) => live_cluster::cluster(args, registry),
         What::Python(args) => python::python(args),
         What::Search(args) => search::search(args),
         What::Train(args) => train::train(args, registry),

@@ -1,6 +1,6 @@
 //! Submits a study file to a cluster, after checking that its nodes can run it.
 
-use super::cluster::require_protocol;
+use super::cluster_study::require_protocol;
 use super::eligibility::{check_nodes, idle_slots, live_slots};
 use super::{Service, Submission, Upload};
 use crate::api::responses::Submitted;
