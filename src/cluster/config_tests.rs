@@ -1,6 +1,8 @@
 //! Every mistake in its exact words, and what is stronger than what.
 
 use super::*;
+use std::time::Duration;
+use wallaby_train::DeviceKind;
 
 const NODE: &str = r#"[cluster]
 secret_file = "cluster.secret"

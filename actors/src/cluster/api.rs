@@ -4,6 +4,7 @@
 mod answers;
 mod asker;
 mod backup;
+mod changes;
 mod context;
 mod events;
 mod labels;
@@ -12,8 +13,10 @@ mod members;
 pub(crate) mod metrics;
 mod nodes;
 mod proxy;
+mod records;
 mod shards;
 mod studies;
+mod submission;
 mod users;
 
 pub(crate) use context::ApiContext;
@@ -54,17 +57,17 @@ pub(crate) fn router(context: ApiContext) -> Router {
         .route("/v1/members/voters", put(members::set_voters))
         .route("/v1/members/{name}/{command}", post(members::command))
         .route("/v1/users/{name}", put(users::set).delete(users::remove))
-        .route("/v1/studies", post(studies::submit).layer(creation_bytes_max))
-        .route("/v1/studies/plan", post(studies::plan).layer(creation_bytes_max))
-        .route("/v1/studies/{name}", delete(studies::remove))
+        .route("/v1/studies", post(submission::submit).layer(creation_bytes_max))
+        .route("/v1/studies/plan", post(submission::plan).layer(creation_bytes_max))
+        .route("/v1/studies/{name}", delete(changes::remove))
         .route("/v1/studies/{name}/running", get(studies::running))
-        .route("/v1/studies/{name}/priority", put(studies::prioritise))
+        .route("/v1/studies/{name}/priority", put(changes::prioritise))
         .route("/v1/studies/{name}/label", put(labels::label))
         .route("/v1/studies/{name}/told", put(labels::told))
-        .route("/v1/studies/{name}/budget", put(studies::extend))
-        .route("/v1/studies/{name}/retry", put(studies::retry))
-        .route("/v1/studies/{name}/trials", post(studies::enqueue))
-        .route("/v1/studies/{name}/{command}", post(studies::command))
+        .route("/v1/studies/{name}/budget", put(changes::extend))
+        .route("/v1/studies/{name}/retry", put(changes::retry))
+        .route("/v1/studies/{name}/trials", post(changes::enqueue))
+        .route("/v1/studies/{name}/{command}", post(changes::command))
         .route_layer(from_fn_with_state(context.clone(), proxy::by_leader));
     let by_leader_or_voter = Router::new()
         .route("/v1/backup", get(backup::records))
@@ -72,7 +75,7 @@ pub(crate) fn router(context: ApiContext) -> Router {
         .route("/v1/users", get(users::list))
         .route("/v1/studies", get(studies::list))
         .route("/v1/studies/{name}", get(studies::show))
-        .route("/v1/studies/{name}/records", get(studies::records))
+        .route("/v1/studies/{name}/records", get(records::records))
         .route("/v1/studies/{name}/trials/{trial}/log", get(logs::of_all))
         .route_layer(from_fn_with_state(context.clone(), proxy::by_leader_or_voter));
     Router::new()
@@ -83,7 +86,7 @@ pub(crate) fn router(context: ApiContext) -> Router {
         .route("/v1/nodes", get(nodes::list))
         .route("/v1/nodes/{name}/shards", post(shards::register).layer(creation_bytes_max))
         .route("/v1/held", post(shards::held).layer(creation_bytes_max))
-        .route("/v1/creations/{id}", get(studies::creation))
+        .route("/v1/creations/{id}", get(records::creation))
         .route("/v1/logs/{study}/{trial}", get(logs::of_this))
         .merge(by_leader)
         .merge(by_leader_or_voter)

@@ -1,0 +1,76 @@
+//! Serves a study's records from this node's history, in the format that the reader understands.
+
+use super::answers::Refusal;
+use super::context::ApiContext;
+use super::studies::{history, unknown};
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use std::time::Duration;
+use wallaby_core::cluster::StudyId;
+use wallaby_core::encoding::{Format, encode};
+use wallaby_core::record::Entry;
+
+/// How long a reader may wait for the next record.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// About how many bytes of records one answer holds.
+const RECORDS_BYTES_MAX: usize = 4 << 20;
+
+/// What a reader of records asks for.
+#[derive(Deserialize)]
+pub(super) struct Reading {
+    #[serde(default)]
+    from: u64,
+    #[serde(default)]
+    wait: u64,
+    /// The newest record format that it reads. In the query, because proxies drop headers.
+    #[serde(default)]
+    format: u16,
+}
+
+impl Reading {
+    /// An entry of the history in the reader's format.
+    fn convert(&self, entry: &[u8]) -> Vec<u8> {
+        match Format::at_most(self.format) {
+            Format::NEWEST => entry.to_vec(),
+            older => encode(&Entry::decode(entry).expect("the history encoded it"), older),
+        }
+    }
+}
+
+pub(super) async fn records(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+    Query(reading): Query<Reading>,
+) -> Result<Response, Refusal> {
+    let wait = Duration::from_millis(reading.wait).min(WAIT_MAX);
+    let history = history(&context)?;
+    let id = history.read(|catalog| catalog.named(&name).map(|(id, _)| id));
+    let id = id.ok_or_else(|| unknown(&context, &name))?;
+    let mut folded = history.folded();
+    let deadline = tokio::time::Instant::now() + wait;
+    let entries = loop {
+        folded.borrow_and_update();
+        let entries = history.entries(id, reading.from, RECORDS_BYTES_MAX);
+        let over = tokio::time::timeout_at(deadline, folded.changed());
+        if !entries.is_empty() || !matches!(over.await, Ok(Ok(()))) {
+            break entries;
+        }
+    };
+    let entries: Vec<Vec<u8>> = entries.iter().map(|entry| reading.convert(entry)).collect();
+    let body = postcard::to_stdvec(&entries).expect("bytes have a binary form");
+    Ok(body.into_response())
+}
+
+pub(super) async fn creation(
+    State(context): State<ApiContext>,
+    Path(id): Path<u32>,
+    Query(reading): Query<Reading>,
+) -> Result<Response, Refusal> {
+    let none = || Refusal::new(StatusCode::NOT_FOUND, "this node does not know the study");
+    let voter = context.voter().ok_or_else(none)?;
+    let first = voter.history.entries(StudyId(id), 0, 1).into_iter().next().ok_or_else(none)?;
+    Ok(reading.convert(&first).into_response())
+}

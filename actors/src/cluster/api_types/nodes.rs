@@ -1,0 +1,209 @@
+//! The JSON types that describe nodes and cluster membership.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// `GET /v1/hello`: who a node is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hello {
+    /// The newest protocol version that it and all nodes that it knows speak.
+    pub protocol: u32,
+    /// The nodes that lack its newest protocol, with their own newest. Left out before 0.4.
+    #[serde(default)]
+    pub outdated: BTreeMap<String, u32>,
+    /// Its version.
+    pub version: String,
+    /// Its name.
+    pub name: String,
+    /// Its number.
+    pub id: u64,
+    /// Its life: nanoseconds since the epoch at its start.
+    pub boot: u64,
+    /// For how long it has run.
+    pub uptime_millis: u64,
+    /// Its cluster, once it has one.
+    pub cluster: Option<String>,
+    /// Who votes.
+    pub voters: Vec<Voter>,
+    /// The leader's number, if one is known.
+    pub leader: Option<u64>,
+    /// The leader's term.
+    pub term: u64,
+}
+
+/// `GET /v1/journals/CLUSTER/ID`: what is known of a node's journal of this cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JournalEntries {
+    /// How many entries of the log it had when it was last heard of; `None` if nothing is known.
+    pub entries: Option<u64>,
+    /// Where the node runs, unless it is known to be down. Older releases leave it out.
+    pub address: Option<String>,
+}
+
+/// A node that votes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Voter {
+    /// Its number.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+}
+
+/// Who belongs to a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MembersInfo {
+    /// The cluster's number, 16 hexadecimal digits.
+    pub cluster: String,
+    /// How many nodes are to vote.
+    pub voters: u32,
+    /// The members: the leader, the other voters, then the others by name.
+    pub members: Vec<MemberInfo>,
+}
+
+/// A node that belongs to the cluster, there or not.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MemberInfo {
+    /// Its number.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+    /// What it does.
+    pub role: Role,
+    /// How it is doing.
+    pub state: NodeState,
+    /// When it came, in milliseconds since the epoch.
+    pub since: Option<u64>,
+    /// How many entries of the journal it lacks, if it votes.
+    pub behind: Option<u64>,
+    /// For how long nothing has been heard of it; `None` if it is there, or if the leader has never
+    /// heard of it.
+    pub silent_seconds: Option<u64>,
+    /// Whether it votes only for want of others.
+    pub demoted: bool,
+}
+
+/// `PUT /v1/members/voters`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VotersBody {
+    /// How many nodes are to vote.
+    pub voters: u32,
+}
+
+/// What a node does in its cluster.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// Votes, and schedules.
+    Leader,
+    /// Votes.
+    Voter,
+    /// Receives the journal without a vote, to become a voter.
+    Learner,
+    /// Trains without a vote.
+    Trainer,
+}
+
+impl Role {
+    /// The word for it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Role::Leader => "leader",
+            Role::Voter => "voter",
+            Role::Learner => "learner",
+            Role::Trainer => "trainer",
+        }
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.word())
+    }
+}
+
+/// How a node is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum NodeState {
+    /// Heard of lately.
+    Alive,
+    /// Not heard of for a while; it may come back.
+    Suspected,
+    /// Gone.
+    Left,
+    /// Finishes the units at hand and takes no more.
+    Draining,
+    /// Has no room for another checkpoint, and takes no units.
+    Full,
+}
+
+impl NodeState {
+    /// The word for it.
+    pub fn word(self) -> &'static str {
+        match self {
+            NodeState::Alive => "alive",
+            NodeState::Suspected => "suspected",
+            NodeState::Left => "left",
+            NodeState::Draining => "draining",
+            NodeState::Full => "full",
+        }
+    }
+}
+
+impl fmt::Display for NodeState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.word())
+    }
+}
+
+/// A node. Lists of them are ordered by name: `node2` before `node10`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeInfo {
+    /// Its number.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+    /// What it does.
+    pub role: Role,
+    /// Its process, on its own machine.
+    pub pid: u32,
+    /// Units that it runs at the same time.
+    pub slots: u32,
+    /// Its address, `host:port`.
+    pub api: String,
+    /// How it is doing.
+    pub state: NodeState,
+    /// Its life: nanoseconds since the epoch at its start.
+    pub boot: u64,
+    /// Its version. Releases before 0.4 all report 0.1.0.
+    pub version: String,
+    /// The commit that it was built from; `None` if it, or the node that answers, is older than 0.4.
+    #[serde(default)]
+    pub commit: Option<String>,
+    /// How many partitions it holds, of all studies.
+    pub partitions: u64,
+    /// How many units it runs.
+    pub running: u32,
+    /// Its numerics class, in hexadecimal digits.
+    pub numerics: String,
+    /// The kind of its device, as in `run.device`; `None` if its release does not say.
+    #[serde(default)]
+    pub device: Option<String>,
+    /// The bytes that it stores.
+    pub bytes: u64,
+    /// The bytes of memory that it may take.
+    pub memory: u64,
+    /// What programs of users find there; `None` if it runs none.
+    pub programs: Option<String>,
+    /// The GPUs that programs can use there.
+    pub gpus: Option<u64>,
+    /// The CPU cores that programs can use there.
+    pub cpus: Option<u64>,
+    /// Where browsers find its pages: the beginning of an address, whose port may be a range of which
+    /// one is it. `None` if it has none.
+    pub web: Option<String>,
+}

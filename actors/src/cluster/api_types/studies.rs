@@ -1,0 +1,259 @@
+//! The JSON types that describe and change the studies of a cluster.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use wallaby_core::cluster::label::Label;
+use wallaby_core::cluster::{Cause, Wanted};
+use wallaby_core::ids::{Epoch, PartitionId, SlotId, TrialId};
+use wallaby_core::unit::{Step, Unit};
+
+/// Where a study stands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum StudyPhase {
+    /// Its units run.
+    Running,
+    /// No unit starts until it is resumed.
+    Paused,
+    /// It is over.
+    Ended,
+}
+
+impl StudyPhase {
+    /// The word for it.
+    pub fn word(self) -> &'static str {
+        match self {
+            StudyPhase::Running => "running",
+            StudyPhase::Paused => "paused",
+            StudyPhase::Ended => "ended",
+        }
+    }
+}
+
+impl fmt::Display for StudyPhase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.word())
+    }
+}
+
+/// A study of a cluster. Lists of them are ordered by `id`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct StudyInfo {
+    /// Its number.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+    /// Where it stands.
+    pub phase: StudyPhase,
+    /// Why it is paused, or why it ended, in words.
+    pub cause: Option<String>,
+    /// What somebody has asked for.
+    #[serde(default)]
+    pub wanted: WantedPhase,
+    /// Why it gets no further; empty as long as it does.
+    #[serde(default)]
+    pub causes: Vec<CauseInfo>,
+    /// Its share of the slots is proportional to this, from 1 to 100.
+    pub priority: u32,
+    /// Trials that have ended.
+    pub trials_done: u64,
+    /// Those of them that have failed.
+    #[serde(default)]
+    pub trials_failed: u64,
+    /// The failed trials by error, most frequent first.
+    #[serde(default)]
+    pub failures: Vec<FailureGroup>,
+    /// The nodes that get no units of it at present.
+    #[serde(default)]
+    pub excluded: Vec<ExcludedNode>,
+    /// The most trials there will be.
+    pub trials_max: u64,
+    /// How many trials `search.lag` lets run at once at present; `None` without a limit.
+    #[serde(default)]
+    pub lag_limit: Option<u32>,
+    /// Units that are committed, validations included.
+    pub units_done: u64,
+    /// The objective's metric; empty from a node that is too old to tell.
+    #[serde(default)]
+    pub metric: String,
+    /// The best trial so far.
+    pub best: Option<BestInfo>,
+    /// Slots that run a unit of it.
+    pub slots_in_use: u32,
+    /// Bytes of checkpoints that went from node to node with their trials.
+    pub bytes_hopped: u64,
+    /// Bytes that were copied for safety.
+    pub bytes_copied: u64,
+    /// Copies of its data that are still to be made, until every part of it lies on as many nodes
+    /// as the cluster's `replicas`, or on all if they are fewer; `None` when nobody leads.
+    #[serde(default)]
+    pub data_lacking: Option<u64>,
+    /// How many more nodes there would have to be for as many copies as the cluster's `replicas`;
+    /// `None` when nobody leads.
+    pub nodes_lacking: Option<u64>,
+    /// How much of it is done, from 0 to 1.
+    pub done: f64,
+    /// For how long it has run, in seconds.
+    pub seconds: f64,
+    /// What people say of it.
+    pub label: Label,
+    /// Whether the address that it names is still to be told that it has come to rest.
+    pub untold: bool,
+    /// The best objective after more and more trials.
+    pub curve: Vec<(u32, f64)>,
+    /// When it was created, in milliseconds since the epoch.
+    pub created_at: u64,
+    /// How many records it has.
+    pub records: u64,
+}
+
+/// A live node that a study does not use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ExcludedNode {
+    /// Its name.
+    pub node: String,
+    /// `quarantined` or `slow`.
+    pub reason: String,
+    /// Its latest error, or how much slower it is.
+    pub detail: String,
+}
+
+/// Trials that have failed with the same error.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FailureGroup {
+    /// The error of the first; numbers may differ in the others.
+    pub error: String,
+    /// Their numbers.
+    pub trials: Vec<u32>,
+}
+
+impl FailureGroup {
+    /// The groups of a study, largest first.
+    pub fn all_of(study: &wallaby_core::study::Study) -> Vec<Self> {
+        let groups = study.failures().into_iter();
+        groups
+            .map(|(error, trials)| Self { error, trials: trials.iter().map(|id| id.0).collect() })
+            .collect()
+    }
+}
+
+/// Why a study gets no further.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CauseInfo {
+    /// A word for programs: `no_majority`, `data_lost`, `no_space` and others.
+    pub cause: String,
+    /// What is missing.
+    pub words: String,
+    /// What would help.
+    pub help: String,
+    /// The nodes that it is about.
+    pub nodes: Vec<String>,
+}
+
+impl From<&Cause> for CauseInfo {
+    fn from(cause: &Cause) -> Self {
+        let (word, words) = (cause.word().to_owned(), cause.to_string());
+        Self { cause: word, words, help: cause.help(), nodes: cause.nodes() }
+    }
+}
+
+/// What users want of a study; what follows from it may take as long as its running units.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum WantedPhase {
+    /// It is to run.
+    #[default]
+    Running,
+    /// It is to pause.
+    Paused,
+    /// It is to end.
+    Cancelled,
+}
+
+impl From<Wanted> for WantedPhase {
+    fn from(wanted: Wanted) -> Self {
+        match wanted {
+            Wanted::Running => WantedPhase::Running,
+            Wanted::Paused => WantedPhase::Paused,
+            Wanted::Cancelled => WantedPhase::Cancelled,
+        }
+    }
+}
+
+/// The best trial of a study.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct BestInfo {
+    /// Its number.
+    pub trial: u32,
+    /// Its objective.
+    pub objective: f64,
+}
+
+/// The body of `PUT /v1/studies/NAME/told`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WebhookTold {
+    /// How many records of the study were told of.
+    pub records: u64,
+    /// Why the address has not heard of it, if it has not.
+    pub why: Option<String>,
+}
+
+/// An element of `GET /v1/studies/NAME/running`, which is ordered by slot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunningInfo {
+    /// Where: `{node, index}`.
+    pub slot: SlotId,
+    /// The node's name.
+    pub node: String,
+    /// What.
+    pub unit: UnitInfo,
+    /// Since when, in milliseconds since the epoch on the leader's clock.
+    pub since: u64,
+}
+
+/// A unit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UnitInfo {
+    /// The trial.
+    pub trial: TrialId,
+    /// The epoch, from 1.
+    pub epoch: Epoch,
+    /// The partition; `None` for the validation.
+    pub partition: Option<PartitionId>,
+}
+
+impl From<Unit> for UnitInfo {
+    fn from(unit: Unit) -> Self {
+        let partition = match unit.step {
+            Step::Train(partition) => Some(partition),
+            Step::Validate => None,
+        };
+        Self { trial: unit.trial, epoch: unit.epoch, partition }
+    }
+}
+
+impl From<UnitInfo> for Unit {
+    fn from(info: UnitInfo) -> Self {
+        let step = info.partition.map_or(Step::Validate, Step::Train);
+        Self { trial: info.trial, epoch: info.epoch, step }
+    }
+}
+
+/// `PUT /v1/studies/NAME/priority`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PriorityBody {
+    /// From 1 to 100.
+    pub priority: u32,
+}
+
+/// What the program of a trial has printed on a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogPart {
+    /// The name of the node.
+    pub node: String,
+    /// Whole lines that it has printed there, as far as they were asked for.
+    pub text: String,
+    /// Where the next lines begin, in bytes.
+    pub after: u64,
+}

@@ -1,0 +1,297 @@
+//! Parses and validates the configuration that a node starts from.
+
+use super::{ClusterConfig, Given, NO_FILE, SECTIONS, Settings, VOTERS};
+use super::{address, cluster, folder_of, names, path, read_text, tree};
+use crate::error::Error;
+use crate::study_file::Mistakes;
+use crate::study_file::budget_section::duration;
+use crate::study_file::field::Field;
+use crate::study_file::memory_size::bytes_of;
+use crate::study_file::node::{Content, Node};
+use crate::study_file::report::Report;
+use crate::study_file::run_section::DEVICES;
+use crate::study_file::section::{Section, refuse_other_sections};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use wallaby_core::cluster::is_voters;
+use wallaby_train::DeviceKind;
+
+const REPLICAS_MAX: u32 = 16;
+
+/// After how many seconds a voter is replaced, if nobody says otherwise.
+const REPLACE_AFTER_SECONDS: u64 = 600;
+const SLOTS_MAX: u32 = 1024;
+const USER_MAX: u32 = i32::MAX as u32;
+
+/// Everything that a node is started from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NodeConfig {
+    /// What it shares with all others.
+    pub(crate) cluster: ClusterConfig,
+    /// How many nodes vote in a new cluster.
+    pub(crate) voters: u32,
+    /// A voter that has been gone for so long is replaced.
+    pub(crate) replace_after: Duration,
+    /// How many nodes hold each partition.
+    pub(crate) replicas: u32,
+    /// Its name.
+    pub(crate) name: String,
+    /// Its folder.
+    pub(crate) data: PathBuf,
+    /// The address it listens on.
+    pub(crate) listen: String,
+    /// The address under which others reach it.
+    pub(crate) advertise: String,
+    /// Units that it runs at the same time; `None` for the number of cores.
+    pub(crate) slots: Option<u32>,
+    /// What computes them.
+    pub(crate) device: Option<DeviceKind>,
+    /// The address for metrics without encryption.
+    pub(crate) metrics: Option<String>,
+    /// The address of the pages for a browser.
+    pub(crate) web: Option<String>,
+    /// Where browsers find them: the beginning of an address, whose port may be a range.
+    pub(crate) web_advertise: Option<String>,
+    /// The files of their certificate and of its key.
+    pub(crate) web_keys: Option<(PathBuf, PathBuf)>,
+    /// Bytes of memory that it may take; `None` for what the system grants.
+    pub(crate) memory: Option<u64>,
+    /// The interpreter for programs of users; `None` if it runs none.
+    pub(crate) python: Option<PathBuf>,
+    /// The number of the user that runs them.
+    pub(crate) user: Option<u32>,
+    /// The variables that they inherit.
+    pub(crate) env: Vec<String>,
+    /// The folder for their home directories.
+    pub(crate) cache: Option<PathBuf>,
+    /// Where studies may find shards.
+    pub(crate) data_roots: Vec<String>,
+    /// The cores that its trials share; `None` for all.
+    pub(crate) cpus: Option<u32>,
+    /// Its folder outlasts those of all other nodes.
+    pub(crate) archive: bool,
+}
+
+impl NodeConfig {
+    /// The configuration of the node that a command line means: a file that it or a variable names,
+    /// variables and flags.
+    ///
+    /// # Errors
+    /// No such file, or mistakes.
+    pub(crate) fn of_command_line(file: Option<&Path>, flags: &Settings) -> Result<Self, Error> {
+        let variable = std::env::var_os("WALLABY_CLUSTER").filter(|path| !path.is_empty());
+        let path = file.map(Path::to_owned).or_else(|| variable.map(PathBuf::from));
+        Self::read(path.as_deref(), &Given::of_process(flags))
+    }
+
+    /// A node's configuration: of a file, if there is one, and what is given besides.
+    ///
+    /// # Errors
+    /// No such file, or mistakes.
+    pub(crate) fn read(path: Option<&Path>, given: &Given) -> Result<Self, Error> {
+        let (text, name) = match path {
+            Some(path) => (read_text(path)?, path.to_string_lossy().into_owned()),
+            None => (String::new(), NO_FILE.to_owned()),
+        };
+        Self::parse(&text, &name, given, names::host()).map_err(Error::Configuration)
+    }
+
+    /// The text of the file `name`, with what is given besides; `host` is the host's name.
+    pub(crate) fn parse(
+        text: &str,
+        name: &str,
+        given: &Given,
+        host: Option<String>,
+    ) -> Result<Self, Mistakes> {
+        let mut report = Report::new(name, SECTIONS);
+        let Some(root) = tree(text, given, &mut report) else {
+            return Err(report.into_mistakes());
+        };
+        refuse_other_sections(&root, &mut report);
+        let folder = folder_of(name);
+        let section = Section::of(&root, "cluster", &mut report);
+        section.refuse_unknown(&mut report);
+        let cluster = cluster(&section, folder, &mut report);
+        let voters = section.get("voters").and_then(|field| voters(&field, &mut report));
+        let replace_after = section.get("replace_after");
+        let replace_after = replace_after.and_then(|field| duration(&field, &mut report));
+        let replicas = section.get("replicas");
+        let replicas = replicas.and_then(|field| field.whole(1..=REPLICAS_MAX, &mut report));
+        let section = Section::of(&root, "node", &mut report);
+        section.refuse_unknown(&mut report);
+        let listen = section.require("listen", address::EXPECTED, &mut report);
+        let listen = listen.and_then(|field| address::of(&field, &mut report));
+        let slots = section.get("slots");
+        let device = section.get("device");
+        let numbered = section.get("data").is_some_and(|data| is_numbered(&data));
+        let (metrics, memory) = (section.get("metrics"), section.get("memory"));
+        let web = section.get("web").and_then(|field| address::of(&field, &mut report));
+        let web_keys = ["web_certificate", "web_key"].map(|key| section.get(key).is_some());
+        let web_keys = web_keys.contains(&true).then(|| {
+            let certificate = "the file of the certificate for node.web";
+            let key = "the file of the key to node.web_certificate";
+            (
+                path(&section, "web_certificate", certificate, folder, &mut report),
+                path(&section, "web_key", key, folder, &mut report),
+            )
+        });
+        let advertise = advertised(&section, listen.as_deref(), host.as_deref(), &mut report);
+        let web_advertise = web.as_ref().map(|web| {
+            let given = section.get("web_advertise");
+            let given = given.and_then(|field| browsers_address(&field, &mut report));
+            let usual = || {
+                let host = advertise.rsplit_once(':').map_or("", |(host, _)| host);
+                format!("{host}:{}", web.rsplit_once(':').map_or("", |(_, port)| port))
+            };
+            let scheme = if web_keys.is_some() { "https" } else { "http" };
+            format!("{scheme}://{}", given.unwrap_or_else(usual))
+        });
+        // Nobody knows a port that is any free one.
+        let web_advertise = web_advertise.filter(|address| !address.ends_with(":0"));
+        let (python, user) = (section.get("python"), section.get("user"));
+        let config = Self {
+            cluster,
+            voters: voters.unwrap_or(VOTERS),
+            replace_after: Duration::from_secs(replace_after.unwrap_or(REPLACE_AFTER_SECONDS)),
+            replicas: replicas.unwrap_or(2),
+            name: node_name(&section, host.clone(), numbered, &mut report),
+            data: path(&section, "data", "a folder for what the node stores", folder, &mut report),
+            advertise,
+            listen: listen.unwrap_or_default(),
+            slots: slots.and_then(|field| field.whole(0..=SLOTS_MAX, &mut report)),
+            device: device
+                .and_then(|field| field.word(DEVICES, &mut report))
+                .unwrap_or(Some(DeviceKind::Cpu)),
+            metrics: metrics.and_then(|field| address::of(&field, &mut report)),
+            web,
+            web_advertise,
+            web_keys,
+            memory: memory.and_then(|field| bytes_of(&field, &mut report)),
+            python: python.and_then(|field| {
+                let expected = "expected an interpreter, such as /usr/bin/python3";
+                field.text(expected, &mut report).map(PathBuf::from)
+            }),
+            user: user.and_then(|field| field.whole(0..=USER_MAX, &mut report)),
+            env: section
+                .get("env")
+                .iter()
+                .flat_map(Field::items)
+                .filter_map(|it| variable_name(&it, &mut report))
+                .collect(),
+            cpus: section.get("cpus").and_then(|field| field.whole(1..=SLOTS_MAX, &mut report)),
+            archive: section.get("archive").and_then(|field| field.flag(&mut report)) == Some(true),
+            cache: section
+                .get("cache")
+                .map(|_| path(&section, "cache", "a folder", folder, &mut report)),
+            data_roots: section
+                .get("data_roots")
+                .iter()
+                .flat_map(Field::items)
+                .filter_map(|it| data_root(&it, &mut report))
+                .collect(),
+        };
+        report.finish(config)
+    }
+}
+
+fn data_root(field: &Field<'_>, report: &mut Report) -> Option<String> {
+    let expected = "an absolute path, or a prefix such as s3://bucket/sets";
+    let root = field.text(expected, report)?;
+    if !root.starts_with('/') && !wallaby_data::shards::is_s3(root) {
+        field.wrong(format!("expected {expected}"), report);
+    }
+    Some(root.to_owned())
+}
+
+fn variable_name(field: &Field<'_>, report: &mut Report) -> Option<String> {
+    let expected = "a list of variable names without values, such as [\"HF_TOKEN\", \"WANDB_*\"]";
+    let name = field.text(expected, report)?;
+    if !name.trim_end_matches('*').chars().all(|it| it.is_alphanumeric() || it == '_') {
+        field.remark(format!("expected {expected}"), report);
+    }
+    Some(name.to_owned())
+}
+
+/// `host:port` or `host:from-to`.
+fn browsers_address(field: &Field<'_>, report: &mut Report) -> Option<String> {
+    let expected = "host:port or host:from-to, such as 10.0.0.1:7780";
+    let text = field.text(expected, report)?;
+    let is_port = |port: &str| port.parse::<u16>().is_ok();
+    let is_fine = text.rsplit_once(':').is_some_and(|(host, ports)| {
+        let (from, to) = ports.split_once('-').unwrap_or((ports, ports));
+        !host.is_empty()
+            && !host.contains(['/', '@', '?', '#', ' '])
+            && is_port(from)
+            && is_port(to)
+    });
+    if !is_fine {
+        field.wrong(format!("expected {expected}"), report);
+    }
+    is_fine.then(|| text.to_owned())
+}
+
+/// Whether many nodes can be started with this folder.
+fn is_numbered(data: &Field<'_>) -> bool {
+    matches!(&data.node.content, Content::Text(text) if text.contains(names::NUMBER))
+}
+
+/// How many nodes vote: a number, or the length of a list of names.
+fn voters(field: &Field<'_>, report: &mut Report) -> Option<u32> {
+    let is_name = |node: &Node| matches!(&node.content, Content::Text(it) if names::is_usable(it));
+    let count = match &field.node.content {
+        Content::Int(number) => u32::try_from(*number).ok(),
+        Content::List(items) if items.iter().all(is_name) => {
+            tracing::warn!(
+                voters = items.len(),
+                "cluster.voters lists names: only their number counts"
+            );
+            u32::try_from(items.len()).ok()
+        }
+        _ => None,
+    };
+    let count = count.filter(|count| is_voters(*count));
+    if count.is_none() {
+        field.wrong("expected 1, 3, 5 or 7", report);
+    }
+    count
+}
+
+fn node_name(
+    section: &Section<'_>,
+    host: Option<String>,
+    numbered: bool,
+    report: &mut Report,
+) -> String {
+    let given = match section.get("name") {
+        Some(field) => names::of(&field, numbered, report),
+        None => {
+            let usable = host.filter(|name| names::is_usable(name));
+            if usable.is_none() {
+                section.require("name", names::EXPECTED, report);
+            }
+            usable
+        }
+    };
+    given.unwrap_or_default()
+}
+
+/// `listen` is what others dial, unless it means every address of the host.
+fn advertised(
+    section: &Section<'_>,
+    listen: Option<&str>,
+    host: Option<&str>,
+    report: &mut Report,
+) -> String {
+    match (section.get("advertise"), listen) {
+        (Some(field), _) => address::advertised(&field, host, report).unwrap_or_default(),
+        (None, Some(listen)) if address::is_unspecified(listen) => {
+            let expected = format!(
+                "the address under which others reach this node, since node.listen = {listen:?} \
+                 means every address"
+            );
+            section.require("advertise", &expected, report);
+            String::new()
+        }
+        (None, listen) => listen.unwrap_or_default().to_owned(),
+    }
+}
