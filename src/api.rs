@@ -1,5 +1,5 @@
 //! The vocabulary that the service shares with the CLI and the REST API: requests, responses, errors
-//! and the role that each operation needs. No I/O.
+//! and authorisation. No I/O.
 
 pub mod error;
 pub(crate) mod requests;

@@ -12,7 +12,7 @@ pub(crate) mod records;
 pub use crate::error::ClusterError;
 pub(crate) use choice::ClusterArgs;
 pub(crate) use client::Client;
-pub(crate) use client::studies::{Blob, Steer};
+pub(crate) use client::studies::Blob;
 pub(crate) use distant::Distant;
 pub(crate) use records::RemoteStudy;
 

@@ -14,6 +14,7 @@ pub mod sessions;
 mod transport;
 pub mod upgrade;
 
+pub use api::operations;
 pub use identity::IdentityError;
 
 use wallaby_core::encoding::Format;

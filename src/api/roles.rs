@@ -1,79 +1,12 @@
-//! Who may do what: the one authorisation table, for the service, the REST API and token logins.
+//! Authorisation, for the service, the REST API and token logins. The role that each operation needs
+//! is declared in [`wallaby_actors::cluster::operations`].
 
 use crate::error::Error;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use wallaby_core::cluster::user::Rights;
 
-/// Everything that needs a role. In lower camel case, the names are OpenAPI's operation IDs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Operation {
-    ListStudies,
-    ShowStudy,
-    ShowFigures,
-    ShowBest,
-    ListTrials,
-    TabulateTrials,
-    ListHashes,
-    ReadLog,
-    DownloadWeights,
-    ExportTables,
-    FetchStudy,
-    FollowStudies,
-    FollowStudy,
-    ListModels,
-    ShowLoad,
-    ListUnits,
-    ListNodes,
-    ListMembers,
-    ListEvents,
-    CheckStudy,
-    BeginStudy,
-    PauseStudy,
-    ResumeStudy,
-    CancelStudy,
-    ExtendStudy,
-    TryConfiguration,
-    RetryTrials,
-    LabelStudy,
-    PrioritiseStudy,
-    DeleteStudy,
-    Predict,
-    UploadData,
-    TransferBlobs,
-    /// Submitting code to nodes that run it as their own user, so that it can read the secret.
-    SubmitUnisolatedCode,
-    DrainNode,
-    RemoveMember,
-    PromoteMember,
-    DemoteMember,
-    SetVoters,
-    BackUp,
-    ListUsers,
-    AddUser,
-    RemoveUser,
-    ListDevices,
-    VerifyTrial,
-}
-
-impl Operation {
-    /// The lowest role that may do this. `None` if only the machine's owner may.
-    pub(crate) fn role(self) -> Option<Rights> {
-        use Operation::*;
-        match self {
-            ListStudies | ShowStudy | ShowFigures | ShowBest | ListTrials | TabulateTrials
-            | ListHashes | ReadLog | DownloadWeights | ExportTables | FetchStudy
-            | FollowStudies | FollowStudy | ListModels | ShowLoad | ListUnits | ListNodes
-            | ListMembers | ListEvents => Some(Rights::Viewer),
-            CheckStudy | BeginStudy | PauseStudy | ResumeStudy | CancelStudy | ExtendStudy
-            | TryConfiguration | RetryTrials | LabelStudy | PrioritiseStudy | DeleteStudy
-            | Predict | UploadData | TransferBlobs => Some(Rights::User),
-            SubmitUnisolatedCode | DrainNode | RemoveMember | PromoteMember | DemoteMember
-            | SetVoters | BackUp | ListUsers | AddUser | RemoveUser => Some(Rights::Admin),
-            ListDevices | VerifyTrial => None,
-        }
-    }
-}
+pub(crate) use wallaby_actors::cluster::operations::Operation;
 
 /// On whose behalf the service acts.
 #[derive(Debug, Clone, Serialize, Deserialize)]

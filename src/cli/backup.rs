@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::{MemberInfo, NodeState, Role};
 use wallaby_actors::cluster::node::refounding::{Founder, Refounding, RefoundingError};
+use wallaby_actors::cluster::operations;
 use wallaby_links::secret::Secret;
 use wallaby_train::Registry;
 
@@ -158,7 +159,7 @@ pub(super) fn recover(args: &RecoverArgs) -> Outcome {
 /// Why a cluster needs no recovery that has a leader: it would be split.
 async fn lives(node: &NodeConfig) -> Result<Option<RefoundingError>, Error> {
     let client = Client::new(node.cluster.clone())?.with_patience(LEADER);
-    let Ok(members) = client.members().await else { return Ok(None) };
+    let Ok(members) = client.call(operations::list_members()).await else { return Ok(None) };
     let votes = |it: &&MemberInfo| matches!(it.role, Role::Leader | Role::Voter);
     let voters: Vec<&MemberInfo> = members.members.iter().filter(votes).collect();
     let there = voters.iter().filter(|it| it.state != NodeState::Left).count();

@@ -1,13 +1,14 @@
 //! Speaks to a cluster over any of its nodes: tries one after the other, stays with the one that
 //! answered, and waits a while for a leader. Never shows anything.
+//!
+//! [`Client::call`] sends any request of [`wallaby_actors::cluster::operations`]. The other methods
+//! are shorthands for frequent requests, or need more than one.
 
 mod access;
 mod backup;
-mod events;
 mod memory;
 mod nodes;
 pub(crate) mod studies;
-mod users;
 
 use super::config::{ClusterConfig, host_name};
 use crate::error::ClusterError;
@@ -17,13 +18,15 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use memory::Memory;
 pub(crate) use memory::forget_cluster;
-use serde::de::DeserializeOwned;
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use wallaby_actors::cluster::format_of;
+use wallaby_actors::cluster::operations::{Body, Request, ResponseBody};
 use wallaby_links::peers::{Answer, LinkError};
+use wallaby_links::protocol::Protocols;
 use wallaby_util::backoff::Backoff;
 
 /// How long it is waited for a leader, if nobody says otherwise.
@@ -140,30 +143,46 @@ impl Client {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The JSON of a path.
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClusterError> {
-        let question = Question {
-            method: Method::GET,
-            path,
-            body: Bytes::new(),
-            wait: ANSWER_WAIT,
-            tells: None,
-        };
-        let (address, answer) = self.ask(question).await?;
-        decode(&address, &answer.body)
+    /// Sends a request, and decodes the response.
+    ///
+    /// # Errors
+    /// No node responds, or the cluster rejects the request.
+    pub(crate) async fn call<R: ResponseBody>(
+        &self,
+        request: Request<'_, R>,
+    ) -> Result<R::Value, ClusterError> {
+        let (_, response) = self.exchange(request, Duration::ZERO).await?;
+        Ok(response)
     }
 
-    /// Does something; the answer says no more than that it was done. `tells` is the command that
-    /// shows whether it was, if nobody answers.
-    async fn order(
+    /// As [`Client::call`], allowing `extra_wait` beyond the usual timeout. Also returns the address
+    /// of the node that responded.
+    async fn exchange<R: ResponseBody>(
         &self,
-        method: Method,
-        path: &str,
-        body: Bytes,
-        tells: &str,
-    ) -> Result<(), ClusterError> {
-        let question = Question { method, path, body, wait: ORDER_WAIT, tells: Some(tells) };
-        self.ask(question).await.map(|_| ())
+        request: Request<'_, R>,
+        extra_wait: Duration,
+    ) -> Result<(String, R::Value), ClusterError> {
+        let body = match request.body {
+            Body::Bytes(bytes) => bytes,
+            Body::Versioned(encode) => {
+                // Boxed, because asking for the protocol calls this function again.
+                let protocol = Box::pin(self.protocol()).await?;
+                encode(format_of(protocol.min(Protocols::own().newest))).into()
+            }
+        };
+        let timeout = if request.method == Method::GET { ANSWER_WAIT } else { ORDER_WAIT };
+        let question = Question {
+            method: request.method,
+            path: &request.path,
+            body,
+            wait: timeout + extra_wait,
+            tells: request.verify_command.as_deref(),
+        };
+        let (address, answer) = self.ask(question).await?;
+        match R::decode(answer.body) {
+            Ok(response) => Ok((address, response)),
+            Err(error) => Err(ClusterError::Garbled { address, what: error.to_string() }),
+        }
     }
 
     /// The answer of the first node that has one, and that node's address.
@@ -341,13 +360,6 @@ fn words(trouble: &LinkError) -> String {
         LinkError::Broken { detail, .. } => format!("the connection broke: {detail}"),
         other => other.to_string(),
     }
-}
-
-fn decode<T: DeserializeOwned>(address: &str, body: &[u8]) -> Result<T, ClusterError> {
-    serde_json::from_slice(body).map_err(|error| ClusterError::Garbled {
-        address: address.to_owned(),
-        what: error.to_string(),
-    })
 }
 
 #[cfg(test)]

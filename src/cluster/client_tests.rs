@@ -1,7 +1,7 @@
 //! Against little servers on real ports with real TLS.
 
 use super::*;
-use crate::cluster::{Blob, Steer};
+use crate::cluster::Blob;
 use axum::Json;
 use axum::Router;
 use axum::http::StatusCode as Status;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::mpsc;
 use wallaby_actors::cluster::api_types::{BLOB_FROM_HEADER, ErrorBody, Holder};
+use wallaby_actors::cluster::operations::pause_study;
 use wallaby_core::ids::Digest;
 use wallaby_links::port::Port;
 use wallaby_links::secret::Secret;
@@ -167,7 +168,7 @@ async fn a_change_that_a_leader_may_still_make_has_an_unknown_outcome() {
     let answers = &[Status::GATEWAY_TIMEOUT, Status::SERVICE_UNAVAILABLE];
     let (_port, address) = steered(&secret, answers);
     let client = client(folder.path(), &secret, &[nobody(), address]);
-    let error = client.steer("digits", Steer::Pause).await.unwrap_err();
+    let error = client.call(pause_study("digits")).await.unwrap_err();
     assert_eq!(error.code(), crate::error::Code::OutcomeUnknown);
     let said = error.to_string();
     assert!(said.starts_with("the outcome is unknown"), "{said}");
@@ -179,11 +180,11 @@ async fn a_change_is_made_or_not_made_as_soon_as_a_node_says_so() {
     let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
     let (_port, address) = steered(&secret, &[Status::GATEWAY_TIMEOUT, Status::OK]);
     let client = client(folder.path(), &secret, &[address]);
-    client.steer("digits", Steer::Pause).await.unwrap();
+    client.call(pause_study("digits")).await.unwrap();
     // No leader has ever heard of this one.
     let (_port, address) = steered(&secret, &[Status::SERVICE_UNAVAILABLE]);
     *client.addresses() = vec![address];
-    let error = client.steer("digits", Steer::Pause).await.unwrap_err();
+    let error = client.call(pause_study("digits")).await.unwrap_err();
     assert_eq!(error.code(), crate::error::Code::Unreachable);
 }
 

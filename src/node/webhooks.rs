@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::{Role, StudyInfo, WebhookTold};
+use wallaby_actors::cluster::operations;
 
 /// Between two looks at the studies.
 const LOOK: Duration = Duration::from_secs(1);
@@ -49,7 +50,7 @@ async fn tell_of(
         told.insert(study.id, WebhookTold { records, why });
     }
     if let Some(told) = told.get(&study.id) {
-        client.set_told(&study.name, told).await?;
+        client.call(operations::record_webhook(&study.name, told)).await?;
     }
     Ok(())
 }

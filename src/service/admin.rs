@@ -13,8 +13,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use wallaby_actors::clock::Clock;
 use wallaby_actors::cluster::api_types::{
-    EventInfo, MemberInfo, MembersInfo, NodeInfo, Role, StudyInfo,
+    EventInfo, MemberInfo, MembersInfo, NodeInfo, Role, StudyInfo, VotersBody,
 };
+use wallaby_actors::cluster::operations;
 use wallaby_core::cluster::user::User;
 use wallaby_core::ids::{Digest, Moment};
 
@@ -83,7 +84,7 @@ impl Service {
     }
 
     pub(crate) fn members(&self) -> Result<MembersInfo, Error> {
-        Ok(block_on(self.client(Operation::ListMembers)?.members())?)
+        Ok(block_on(self.client(Operation::ListMembers)?.call(operations::list_members()))?)
     }
 
     /// All events from number `from` on. If there is none yet, waits up to `wait` for the first.
@@ -104,7 +105,7 @@ impl Service {
     pub(crate) fn drain(&self, node: &str) -> Result<Ack, Error> {
         let client = self.client(Operation::DrainNode)?;
         block_on(client.drain_warnings(node))?.iter().for_each(|warning| self.warn(warning));
-        block_on(client.drain(node))?;
+        block_on(client.call(operations::drain_node(node)))?;
         Ok(Ack::new(format!("{node} takes no more units, and leaves after its running ones")))
     }
 
@@ -112,10 +113,18 @@ impl Service {
     pub(crate) fn change_members(&self, change: MemberChange) -> Result<MembersInfo, Error> {
         use {MemberChange::*, Operation::*};
         match change {
-            Promote(node) => block_on(self.client(PromoteMember)?.change_member(node, "promote")),
-            Demote(node) => block_on(self.client(DemoteMember)?.change_member(node, "demote")),
-            Remove(node) => block_on(self.client(RemoveMember)?.change_member(node, "remove")),
-            Voters(count) => block_on(self.client(SetVoters)?.set_voters(count)),
+            Promote(node) => {
+                block_on(self.client(PromoteMember)?.call(operations::promote_member(node)))
+            }
+            Demote(node) => {
+                block_on(self.client(DemoteMember)?.call(operations::demote_member(node)))
+            }
+            Remove(node) => {
+                block_on(self.client(RemoveMember)?.call(operations::remove_member(node)))
+            }
+            Voters(voters) => block_on(
+                self.client(SetVoters)?.call(operations::set_voters(&VotersBody { voters })),
+            ),
         }?;
         let started = Instant::now();
         loop {
@@ -131,7 +140,7 @@ impl Service {
     }
 
     pub(crate) fn users(&self) -> Result<Vec<responses::User>, Error> {
-        let users = block_on(self.client(Operation::ListUsers)?.users())?;
+        let users = block_on(self.client(Operation::ListUsers)?.call(operations::list_users()))?;
         let describe = |(name, user): (String, User)| responses::User {
             name,
             role: user.rights,
@@ -148,14 +157,14 @@ impl Service {
         }
         let (token, until) = (new_token()?, Moment(Clock::start().now().0 + days * DAY_MILLIS));
         let user = User { rights: request.role, token: Digest::of(token.as_bytes()), until };
-        block_on(client.set_user(name, &user))?;
+        block_on(client.call(operations::set_user(name, &user)))?;
         let until = moment::minute(until);
         self.warn(&format!("this token is shown once; it grants this role until {until} (UTC)"));
         Ok(Ack::new(token))
     }
 
     pub(crate) fn remove_user(&self, name: &str) -> Result<Ack, Error> {
-        block_on(self.client(Operation::RemoveUser)?.remove_user(name))?;
+        block_on(self.client(Operation::RemoveUser)?.call(operations::remove_user(name)))?;
         Ok(Ack::new(format!("{name} is removed, and their token revoked")))
     }
 

@@ -2,7 +2,7 @@
 
 use super::Service;
 use super::budget::{check_extension, expect_more, extended_budget, reread};
-use super::handle::{Change, Delivery};
+use super::handle::Delivery;
 use super::training::Runnable;
 use crate::api::requests::{ExtendRequest, LabelRequest, RetryRequest, StudyRef};
 use crate::api::responses::Ack;
@@ -14,7 +14,10 @@ use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::folder::RunFolder;
 use crate::run::recorded::Recorded;
 use std::path::Path;
+use wallaby_actors::cluster::api_types::PriorityBody;
+use wallaby_actors::cluster::operations;
 use wallaby_core::cluster::label::{Label, LabelChange};
+use wallaby_core::engine::Event;
 use wallaby_core::ids::TrialId;
 use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::{Phase, Study};
@@ -34,17 +37,17 @@ impl From<Ack> for Accepted {
 
 impl Service {
     pub(crate) fn pause(&self, study: &StudyRef) -> Result<Ack, Error> {
-        self.open(Operation::PauseStudy, study)?.send(Change::Pause)?;
+        self.open(Operation::PauseStudy, study)?.send(Event::PauseRequested)?;
         Ok(Ack::of(study, format!("{study} pauses; {} resumes it", resume_hint(study))))
     }
 
     pub(crate) fn cancel(&self, study: &StudyRef) -> Result<Ack, Error> {
-        self.open(Operation::CancelStudy, study)?.send(Change::Cancel)?;
+        self.open(Operation::CancelStudy, study)?.send(Event::CancelRequested)?;
         Ok(Ack::of(study, format!("{study} is cancelled")))
     }
 
     pub(crate) fn resume(&self, study: &StudyRef) -> Result<Accepted, Error> {
-        let delivery = self.open(Operation::ResumeStudy, study)?.send(Change::Resume)?;
+        let delivery = self.open(Operation::ResumeStudy, study)?.send(Event::ResumeRequested)?;
         Ok(self.accept(study, delivery, format!("{study} resumes, unless it has ended")))
     }
 
@@ -58,7 +61,7 @@ impl Service {
             let budget = extended_budget(request, &recorded, &self.registry)?;
             check_extension(&recorded, &budget, |warning| self.warn(warning))?;
             drop(recorded);
-            let delivery = handle.send(Change::Budget(budget, key))?;
+            let delivery = handle.send(Event::BudgetWanted(budget).once(key))?;
             Ok(self.accept(study, delivery, format!("{study} has its new budget")))
         })
     }
@@ -79,7 +82,7 @@ impl Service {
             let has_room = has_room(&recorded)?;
             let host = PythonHost::of_recorded(&recorded);
             drop(recorded);
-            match handle.send(Change::Enqueue(config, key))? {
+            match handle.send(Event::ConfigWanted(config).once(key))? {
                 _ if !has_room && host.is_some() => self.warn(&format!(
                     "its budget is spent: {} with more `trials` runs this trial",
                     resume_hint(study)
@@ -109,7 +112,7 @@ impl Service {
         expect_more(&recorded, &recorded.study.creation.spec.budget, true)?;
         drop(recorded);
         let message = format!("queued again: {}", listed(&trials));
-        Ok(self.accept(study, handle.send(Change::Retry(trials))?, message))
+        Ok(self.accept(study, handle.send(Event::RetryWanted(trials))?, message))
     }
 
     fn accept(&self, study: &StudyRef, delivery: Delivery, message: String) -> Accepted {
@@ -164,7 +167,7 @@ impl Service {
 
     pub(crate) fn prioritise(&self, study: &StudyRef, priority: u32) -> Result<Ack, Error> {
         let (client, name) = self.cluster_study(Operation::PrioritiseStudy, study)?;
-        block_on(client.set_priority(name, priority))?;
+        block_on(client.call(operations::set_priority(name, &PriorityBody { priority })))?;
         Ok(Ack::of(study, format!("{study} has priority {priority}")))
     }
 }

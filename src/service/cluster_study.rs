@@ -1,9 +1,9 @@
 //! A study in a cluster.
 
 use super::cache::{Snapshot, Version};
-use super::handle::{Change, Delivery, StudyHandle};
+use super::handle::{Delivery, StudyHandle};
 use super::local::LOG_POLL;
-use crate::cluster::{Client, ClusterError, RemoteStudy, Steer, block_on};
+use crate::cluster::{Client, ClusterError, RemoteStudy, block_on};
 use crate::error::Error;
 use crate::run::recorded::Recorded;
 use crate::run::results::is_opaque;
@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{StudyPhase, WantedPhase};
+use wallaby_actors::cluster::operations;
 use wallaby_core::cluster::label::{Label, LabelChange};
+use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 use wallaby_train::exported;
 
@@ -98,27 +100,23 @@ impl StudyHandle for ClusterStudy {
         }
     }
 
-    fn send(&self, change: Change) -> Result<Delivery, Error> {
+    fn send(&self, event: Event) -> Result<Delivery, Error> {
         let Self { client, name } = self;
-        match change {
-            Change::Pause => block_on(client.steer(name, Steer::Pause)),
-            Change::Resume => block_on(client.steer(name, Steer::Resume)),
+        // An earlier node would accept the budget and ignore its lag.
+        if matches!(event.bare(), Event::BudgetWanted(budget) if budget.lag.is_some()) {
+            require_protocol(client, "--lag", 3)?;
+        }
+        let request = operations::event_request(name, &event)
+            .ok_or_else(|| Error::Unexpected(format!("no endpoint takes {event:?}")))?;
+        if let Err(error) = block_on(client.call(request)) {
             // An earlier attempt with an unknown outcome may have cancelled it.
-            Change::Cancel => block_on(client.steer(name, Steer::Cancel)).or_else(|error| {
-                let is_done = matches!(error, ClusterError::Refused { status: 409, .. })
-                    && block_on(client.study(name))?.wanted == WantedPhase::Cancelled;
-                if is_done { Ok(()) } else { Err(error) }
-            }),
-            Change::Budget(budget, key) => {
-                // An earlier node would accept the budget and ignore its lag.
-                if budget.lag.is_some() {
-                    require_protocol(client, "--lag", 3)?;
-                }
-                block_on(client.extend(name, &budget, key))
+            let is_done = matches!(event, Event::CancelRequested)
+                && matches!(error, ClusterError::Refused { status: 409, .. })
+                && block_on(client.study(name))?.wanted == WantedPhase::Cancelled;
+            if !is_done {
+                return Err(error.into());
             }
-            Change::Enqueue(config, key) => block_on(client.enqueue(name, &config, key)),
-            Change::Retry(trials) => block_on(client.retry(name, &trials)),
-        }?;
+        }
         Ok(Delivery::Applied)
     }
 
@@ -128,7 +126,7 @@ impl StudyHandle for ClusterStudy {
     }
 
     fn label(&self, change: LabelChange) -> Result<Label, Error> {
-        block_on(self.client.change_label(&self.name, &change))?;
+        block_on(self.client.call(operations::change_label(&self.name, &change)))?;
         Ok(block_on(self.client.study(&self.name))?.label)
     }
 
@@ -139,7 +137,7 @@ impl StudyHandle for ClusterStudy {
             let is_ending =
                 info.wanted == WantedPhase::Cancelled && info.phase != StudyPhase::Ended;
             if !is_ending || started.elapsed() > CANCEL_TIMEOUT {
-                return Ok(block_on(self.client.remove(&self.name))?);
+                return Ok(block_on(self.client.call(operations::delete_study(&self.name)))?);
             }
             std::thread::sleep(LOG_POLL);
         }

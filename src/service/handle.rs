@@ -6,19 +6,8 @@ use super::training::Runnable;
 use crate::error::Error;
 use crate::run::recorded::Recorded;
 use wallaby_core::cluster::label::{Label, LabelChange};
-use wallaby_core::ids::{Digest, TrialId};
-use wallaby_core::spec::Budget;
-use wallaby_core::value::Config;
-
-/// A change to a study. One that would count twice if it were repeated carries an idempotency key.
-pub(super) enum Change {
-    Pause,
-    Resume,
-    Cancel,
-    Budget(Budget, Option<Digest>),
-    Enqueue(Config, Option<Digest>),
-    Retry(Vec<TrialId>),
-}
+use wallaby_core::engine::Event;
+use wallaby_core::ids::Digest;
 
 pub(super) enum Delivery {
     /// The change is in the journal.
@@ -48,7 +37,8 @@ pub(super) trait StudyHandle {
     /// Passes a trial's output to `out`; with `follow`, until the study ends. False if it has none.
     fn log(&self, trial: u32, follow: bool, out: &mut dyn FnMut(&str)) -> Result<bool, Error>;
 
-    fn send(&self, change: Change) -> Result<Delivery, Error>;
+    /// Applies a user's change. One that would count twice if repeated carries an idempotency key.
+    fn send(&self, event: Event) -> Result<Delivery, Error>;
 
     /// Identifies the study across processes, if [`StudyHandle::send`] can have an unknown outcome.
     fn retry_scope(&self) -> Option<String>;

@@ -1,7 +1,7 @@
 //! A study in a run folder, which another process may be running.
 
 use super::cache::{Snapshot, Version};
-use super::handle::{Change, Delivery, StudyHandle};
+use super::handle::{Delivery, StudyHandle};
 use super::training::Runnable;
 use crate::error::Error;
 use crate::run::clean::{Extent, Plan, Stays};
@@ -25,17 +25,16 @@ pub(super) struct LocalStudy(pub(super) RunFolder);
 impl LocalStudy {
     /// The Python process that must run the study for this change to take effect, unless it has
     /// started this one.
-    fn missing_host(&self, change: &Change) -> Option<PythonHost> {
-        let needs_code = match change {
-            Change::Pause | Change::Cancel => false,
+    fn missing_host(&self, event: &Event) -> Option<PythonHost> {
+        let needs_code = match event.bare() {
             // An ended study only writes its results again.
-            Change::Resume => {
+            Event::ResumeRequested => {
                 let has_ended = matches!(self.0.about(), Ok(Some(about)) if about.ended);
                 !has_ended || !orders::waiting(&self.0).is_empty()
             }
             // The configuration waits for the next process that runs the study.
-            Change::Enqueue(..) => false,
-            Change::Budget(..) | Change::Retry(_) => true,
+            Event::ConfigWanted(_) => false,
+            other => other.wants_more(),
         };
         if !needs_code {
             return None;
@@ -98,10 +97,10 @@ impl StudyHandle for LocalStudy {
         }
     }
 
-    fn send(&self, change: Change) -> Result<Delivery, Error> {
+    fn send(&self, event: Event) -> Result<Delivery, Error> {
         let folder = &self.0;
         folder.require()?;
-        let missing_host = self.missing_host(&change);
+        let missing_host = self.missing_host(&event);
         // A host that is running the study takes the order itself.
         if let Some(host) = &missing_host
             && folder.lock_to_read().is_ok()
@@ -109,14 +108,9 @@ impl StudyHandle for LocalStudy {
             return Err(self.needs_host(host));
         }
         let idle = |lock| Delivery::Idle(Runnable::new(folder.clone(), lock));
-        let event = match change {
-            Change::Resume => return Ok(idle(folder.lock()?)),
-            Change::Pause => Event::PauseRequested,
-            Change::Cancel => Event::CancelRequested,
-            Change::Budget(budget, key) => Event::BudgetWanted(budget).once(key),
-            Change::Enqueue(config, key) => Event::ConfigWanted(config).once(key),
-            Change::Retry(trials) => Event::RetryWanted(trials),
-        };
+        if matches!(event, Event::ResumeRequested) {
+            return Ok(idle(folder.lock()?));
+        }
         let given = orders::give(folder, &event)?;
         // The host has exited in the meantime, or another process holds the lock.
         if let Some(host) = &missing_host

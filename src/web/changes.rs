@@ -2,13 +2,13 @@
 
 use super::Site;
 use super::problem::Problem;
+use super::rest::route;
 use crate::api::requests::StudyRef;
 use crate::api::roles::Operation;
 use crate::service::Service;
 use axum::extract::{Path, State};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use axum::{Extension, Router};
 use futures_util::stream::poll_fn;
 use std::convert::Infallible;
@@ -16,9 +16,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::{Mutex, watch};
-
-pub(super) const OF_ALL: &str = "/changes";
-pub(super) const OF_ONE: &str = "/studies/{study}/changes";
 
 const POLL: Duration = Duration::from_millis(250);
 
@@ -102,7 +99,7 @@ impl Streams {
 }
 
 pub(super) fn router() -> Router<Site> {
-    Router::new().route(OF_ALL, get(of_all)).route(OF_ONE, get(of_one))
+    route(Operation::FollowStudies, of_all).merge(route(Operation::FollowStudy, of_one))
 }
 
 async fn of_all(

@@ -2,13 +2,13 @@
 
 use super::Site;
 use super::problem::Problem;
+use super::rest::route;
 use crate::api::roles::Operation;
 use crate::service::Service;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Path as Segment};
 use axum::http::StatusCode;
 use axum::response::Json;
-use axum::routing::post;
 use axum::{Extension, Router};
 use http_body_util::BodyExt;
 use schemars::JsonSchema;
@@ -31,8 +31,6 @@ const NAME_BYTES_MAX: usize = 200;
 /// A node needs its disk for the data of all studies.
 const NODE_BYTES_MAX: usize = 4_000_000_000;
 
-pub(super) const PATH: &str = "/files/{name}";
-
 /// A file that is kept.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Uploaded {
@@ -41,7 +39,7 @@ pub(super) struct Uploaded {
 }
 
 pub(super) fn router() -> Router<Site> {
-    Router::new().route(PATH, post(keep).layer(DefaultBodyLimit::disable()))
+    route(Operation::UploadData, keep).layer(DefaultBodyLimit::disable())
 }
 
 /// Keeps a file under its content, so that a study never finds another one in its place.

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use wallaby_actors::clock::Clock;
+use wallaby_actors::cluster::operations;
 use wallaby_core::cluster::user::{Rights, User};
 use wallaby_core::ids::{Digest, Moment};
 
@@ -153,7 +154,7 @@ impl Guard {
                 for lasts in [KNOWN, UNKNOWN] {
                     if look().0.is_none_or(|asked| asked.elapsed() > lasts) {
                         // Without an answer those count who were known last.
-                        match client.users().await {
+                        match client.call(operations::list_users()).await {
                             Ok(users) => *look() = (Some(Instant::now()), users),
                             Err(_) => return sessions.visitor(given, &look().1),
                         }

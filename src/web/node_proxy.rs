@@ -25,7 +25,8 @@ async fn proxy(
     Extension(service): Extension<Service>,
     mut request: Request,
 ) -> Result<Response, Problem> {
-    let operation = operation(request.method(), request.uri().path()).filter(|_| service.is_node());
+    let operation =
+        token_operation(request.method(), request.uri().path()).filter(|_| service.is_node());
     let client = service.client(operation.ok_or_else(Problem::no_endpoint)?)?;
     let is_submission = request.uri().path() == "/v1/studies" && request.method() == Method::POST;
     if is_submission
@@ -45,37 +46,9 @@ async fn proxy(
     Ok(client.pass_on(request).await)
 }
 
-/// The operation behind an internal route; `None` for those that only nodes call.
-fn operation(method: &Method, path: &str) -> Option<Operation> {
-    use Operation::*;
-    let segments: Vec<&str> = path.split('/').skip(2).collect();
-    Some(match (method.as_str(), segments.as_slice()) {
-        ("GET", ["hello" | "nodes"]) => ListNodes,
-        ("GET", ["members"]) => ListMembers,
-        ("GET", ["events"]) => ListEvents,
-        ("GET", ["users"]) => ListUsers,
-        ("GET", ["backup"]) => BackUp,
-        ("GET", ["studies", ..]) => ShowStudy,
-        ("POST", ["studies"] | ["studies", "plan"] | ["nodes", _, "shards"]) => BeginStudy,
-        ("DELETE", ["studies", _]) => DeleteStudy,
-        (_, ["studies", _, "pause"]) => PauseStudy,
-        (_, ["studies", _, "resume"]) => ResumeStudy,
-        (_, ["studies", _, "cancel"]) => CancelStudy,
-        (_, ["studies", _, "budget"]) => ExtendStudy,
-        (_, ["studies", _, "trials"]) => TryConfiguration,
-        (_, ["studies", _, "retry"]) => RetryTrials,
-        (_, ["studies", _, "label"]) => LabelStudy,
-        (_, ["studies", _, "priority"]) => PrioritiseStudy,
-        (_, ["blobs", _]) => TransferBlobs,
-        (_, ["nodes", _, "drain"]) => DrainNode,
-        (_, ["members", "voters"]) => SetVoters,
-        (_, ["members", _, "promote"]) => PromoteMember,
-        (_, ["members", _, "demote"]) => DemoteMember,
-        (_, ["members", _, "remove"]) => RemoveMember,
-        ("PUT", ["users", _]) => AddUser,
-        ("DELETE", ["users", _]) => RemoveUser,
-        _ => return None,
-    })
+/// The operation behind an internal route; `None` for unknown routes, and those that only nodes call.
+fn token_operation(method: &Method, path: &str) -> Option<Operation> {
+    Operation::of_request(method, path).filter(|operation| operation.role().is_some())
 }
 
 #[cfg(test)]
@@ -85,7 +58,7 @@ mod tests {
 
     #[test]
     fn users_change_studies_and_admins_the_cluster_and_nobody_its_journal() {
-        let of = |method, path| operation(&method, path).and_then(Operation::role);
+        let of = |method, path| token_operation(&method, path).and_then(Operation::role);
         assert_eq!(of(Method::GET, "/v1/studies/digits/records"), Some(Rights::Viewer));
         assert_eq!(of(Method::POST, "/v1/studies"), Some(Rights::User));
         assert_eq!(of(Method::GET, "/v1/blobs/00"), Some(Rights::User));

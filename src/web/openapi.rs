@@ -1,10 +1,9 @@
 //! The OpenAPI 3.1 document, derived from the types that the routes take and return.
 
-use super::changes;
-use super::files::{self, Uploaded};
+use super::files::Uploaded;
 use super::problem::Problem;
 use super::reply::{JSON, Reply, binary, content};
-use super::rest::IDEMPOTENCY_KEY;
+use super::rest::{IDEMPOTENCY_KEY, rest_route};
 use crate::api::roles::Operation;
 use axum::Json;
 use schemars::generate::SchemaSettings;
@@ -26,27 +25,17 @@ impl Document {
         Self { paths: json!({}), types: settings.into_generator() }
     }
 
-    pub(super) fn add_get<Q: JsonSchema, R: Reply>(
-        &mut self,
-        operation: Operation,
-        path: &str,
-        summary: &str,
-    ) {
+    pub(super) fn add_get<Q: JsonSchema, R: Reply>(&mut self, operation: Operation) {
         let (fields, response) =
             (request_schema::<Q>()["properties"].take(), R::describe(&mut self.types));
         let parameters = fields.as_object().into_iter().flatten().map(query_parameter).collect();
-        self.add("get", operation, path, summary, response)["parameters"] = parameters;
+        self.add(operation, response)["parameters"] = parameters;
     }
 
-    pub(super) fn add_post<Q: JsonSchema, R: Reply>(
-        &mut self,
-        operation: Operation,
-        path: &str,
-        summary: &str,
-    ) {
+    pub(super) fn add_post<Q: JsonSchema, R: Reply>(&mut self, operation: Operation) {
         let (schema, response) = (request_schema::<Q>(), R::describe(&mut self.types));
-        let described = self.add("post", operation, path, summary, response);
-        if matches!(operation, Operation::ExtendStudy | Operation::TryConfiguration) {
+        let described = self.add(operation, response);
+        if rest_route(operation).has_idempotency_key {
             let description =
                 "Any unique string. Repeating a request with the same key applies it once.";
             described["parameters"] = json!([
@@ -63,19 +52,9 @@ impl Document {
     /// Adds the routes that stream, and returns the document.
     pub(super) fn finish(mut self) -> Value {
         let uploaded = Json::<Uploaded>::describe(&mut self.types);
-        let summary = "Uploads a data file for use in studies";
-        self.add("post", Operation::UploadData, files::PATH, summary, uploaded)["requestBody"] =
-            binary();
-        for (operation, path, subject) in [
-            (Operation::FollowStudies, changes::OF_ALL, "any study or the cluster"),
-            (Operation::FollowStudy, changes::OF_ONE, "a study"),
-        ] {
-            let summary = format!(
-                "Server-sent events: `change` on connection, whenever {subject} changes, and every \
-                 few seconds; `end` when the server shuts down"
-            );
-            let events = content("text/event-stream", json!({"type": "string"}));
-            self.add("get", operation, path, &summary, events);
+        self.add(Operation::UploadData, uploaded)["requestBody"] = binary();
+        for operation in [Operation::FollowStudies, Operation::FollowStudy] {
+            self.add(operation, content("text/event-stream", json!({"type": "string"})));
         }
         json!({
             "openapi": "3.1.0",
@@ -90,14 +69,10 @@ impl Document {
         })
     }
 
-    fn add(
-        &mut self,
-        method: &str,
-        operation: Operation,
-        path: &str,
-        summary: &str,
-        mut success: Value,
-    ) -> &mut Value {
+    fn add(&mut self, operation: Operation, mut success: Value) -> &mut Value {
+        let path = rest_route(operation).path;
+        let method = &rest_route(operation).method.as_str().to_ascii_lowercase();
+        let summary = operation.summary();
         let mut id = format!("{operation:?}");
         id[..1].make_ascii_lowercase();
         let description = match operation.role() {

@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::service::Service;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::{Query, RawPathParams, Request, State};
-use axum::http::{StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Json, Router};
@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use wallaby_actors::cluster::operations::{Pool, Rest};
 
 pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
@@ -50,49 +51,64 @@ impl Api {
         Self { router: Router::new(), document: Document::new() }
     }
 
-    /// `P` is read from the path, and `Q` from the query string.
-    pub(super) fn get<P: FromPath, Q: DeserializeOwned + JsonSchema + 'static, R: Reply>(
+    /// Routes and documents an operation. `P` is read from the path, and `Q` from the query string of
+    /// a `GET` or the JSON body of a `POST`.
+    pub(super) fn handle<P: FromPath, Q: DeserializeOwned + JsonSchema + 'static, R: Reply>(
         &mut self,
         operation: Operation,
-        path: &str,
-        summary: &str,
         handler: Handler<P, Q, R>,
     ) {
-        self.document.add_get::<Q, R>(operation, path, summary);
-        let parse =
-            |parts: &Parts| Query::try_from_uri(&parts.uri).map(|it| it.0).map_err(rejected);
-        self.route(MethodFilter::GET, operation, path, erase(parse, handler));
+        if rest_route(operation).method == Method::GET {
+            self.document.add_get::<Q, R>(operation);
+            self.route(operation, erase(parse_query, handler));
+        } else {
+            self.document.add_post::<Q, R>(operation);
+            self.route(operation, erase(parse_body, handler));
+        }
     }
 
-    /// `P` is read from the path, and `Q` from the JSON body.
-    pub(super) fn post<P: FromPath, Q: DeserializeOwned + JsonSchema + 'static, R: Reply>(
-        &mut self,
-        operation: Operation,
-        path: &str,
-        summary: &str,
-        handler: Handler<P, Q, R>,
-    ) {
-        self.document.add_post::<Q, R>(operation, path, summary);
-        let parse = |parts: &Parts| match parts.body.trim_ascii() {
-            [] => Json::from_bytes(b"{}").map(|it| it.0).map_err(rejected),
-            body @ [b'{', ..] => Json::from_bytes(body).map(|it| it.0).map_err(rejected),
-            _ => Err(invalid("the body: expected a JSON object")),
-        };
-        self.route(MethodFilter::POST, operation, path, erase(parse, handler));
-    }
-
-    fn route(&mut self, method: MethodFilter, operation: Operation, path: &str, handler: Erased) {
+    fn route(&mut self, operation: Operation, handler: Erased) {
         let handle = move |State(site), Extension(service), path: RawPathParams, request| {
             let path = path.iter().map(|(_, value)| value.to_owned()).collect();
             handle(operation, handler, site, service, path, request)
         };
-        self.router = std::mem::take(&mut self.router).route(path, on(method, handle));
+        self.router = std::mem::take(&mut self.router).merge(route(operation, handle));
     }
 
     pub(super) fn into_router(self) -> Router<Site> {
         let document = self.document.finish();
         self.router.route("/openapi.json", get(|| async { Json(document) }))
     }
+}
+
+/// The REST route of an operation that has a handler.
+pub(super) fn rest_route(operation: Operation) -> &'static Rest {
+    operation.rest().expect("an operation with a REST handler declares its route")
+}
+
+/// Routes an operation's method and path to `handler`, which must authorise the caller itself.
+pub(super) fn route<T: 'static>(
+    operation: Operation,
+    handler: impl axum::handler::Handler<T, Site>,
+) -> Router<Site> {
+    let Rest { method, path, .. } = rest_route(operation);
+    let method = MethodFilter::try_from(method.clone()).expect("the method is GET or POST");
+    Router::new().route(path, on(method, handler))
+}
+
+fn parse_query<Q: DeserializeOwned>(parts: &Parts) -> Result<Q, Problem> {
+    let Query(request) = Query::try_from_uri(&parts.uri).map_err(rejected)?;
+    Ok(request)
+}
+
+fn parse_body<Q: DeserializeOwned>(parts: &Parts) -> Result<Q, Problem> {
+    let body = match parts.body.trim_ascii() {
+        [] => b"{}",
+        body @ [b'{', ..] => body,
+        _ => return Err(invalid("the body: expected a JSON object")),
+    };
+    let Json(request) = Json::from_bytes(body).map_err(rejected)?;
+    Ok(request)
 }
 
 fn erase<P: FromPath, Q: 'static, R: Reply>(
@@ -152,12 +168,10 @@ impl Default for Limits {
 
 impl Limits {
     async fn acquire(&self, operation: Operation) -> Result<Option<OwnedSemaphorePermit>, Problem> {
-        use Operation::*;
-        let permits = match operation {
-            ExportTables | FetchStudy => &self.archives,
-            CheckStudy | BeginStudy | ExtendStudy | TryConfiguration | RetryTrials | Predict
-            | VerifyTrial | DownloadWeights | ShowBest | ReadLog | BackUp => &self.heavy,
-            _ => return Ok(None),
+        let permits = match rest_route(operation).pool {
+            Some(Pool::Archives) => &self.archives,
+            Some(Pool::Heavy) => &self.heavy,
+            None => return Ok(None),
         };
         match tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(permits).acquire_owned()).await {
             Ok(Ok(permit)) => Ok(Some(permit)),

@@ -4,6 +4,7 @@
 mod answers;
 mod asker;
 mod backup;
+mod binding;
 mod changes;
 mod context;
 mod events;
@@ -12,6 +13,7 @@ mod logs;
 mod members;
 pub(crate) mod metrics;
 mod nodes;
+pub mod operations;
 mod proxy;
 mod records;
 mod shards;
@@ -29,11 +31,12 @@ use crate::exchange;
 use crate::journal::Call;
 use answers::Refusal;
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Path, Query, State};
+use axum::extract::{Path, Query, State};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{from_fn, from_fn_with_state, map_response_with_state};
 use axum::response::{IntoResponse, Json, Response};
-use axum::routing::{delete, get, post, put};
+use axum::routing::post;
+use binding::Responder;
 use bytes::Bytes;
 use serde::Deserialize;
 use wallaby_core::cluster::ClusterId;
@@ -48,48 +51,25 @@ const CREATION_BYTES_MAX: usize = 16 << 20;
 /// All routes of a node.
 pub(crate) fn router(context: ApiContext) -> Router {
     let blobs = exchange::routes(context.blobs());
-    let raft = post(raft).layer(DefaultBodyLimit::max(RAFT_BYTES_MAX));
     let blobs = blobs.layer(from_fn_with_state(context.clone(), proxy::anywhere));
-    let creation_bytes_max = DefaultBodyLimit::max(CREATION_BYTES_MAX);
-    let by_leader = Router::new()
-        .route("/v1/nodes/{name}/drain", post(nodes::drain).get(nodes::drain_warnings))
-        .route("/v1/members", get(members::list))
-        .route("/v1/members/voters", put(members::set_voters))
-        .route("/v1/members/{name}/{command}", post(members::command))
-        .route("/v1/users/{name}", put(users::set).delete(users::remove))
-        .route("/v1/studies", post(submission::submit).layer(creation_bytes_max))
-        .route("/v1/studies/plan", post(submission::plan).layer(creation_bytes_max))
-        .route("/v1/studies/{name}", delete(changes::remove))
-        .route("/v1/studies/{name}/running", get(studies::running))
-        .route("/v1/studies/{name}/priority", put(changes::prioritise))
-        .route("/v1/studies/{name}/label", put(labels::label))
-        .route("/v1/studies/{name}/told", put(labels::told))
-        .route("/v1/studies/{name}/budget", put(changes::extend))
-        .route("/v1/studies/{name}/retry", put(changes::retry))
-        .route("/v1/studies/{name}/trials", post(changes::enqueue))
-        .route("/v1/studies/{name}/{command}", post(changes::command))
-        .route_layer(from_fn_with_state(context.clone(), proxy::by_leader));
-    let by_leader_or_voter = Router::new()
-        .route("/v1/backup", get(backup::records))
-        .route("/v1/events", get(events::list))
-        .route("/v1/users", get(users::list))
-        .route("/v1/studies", get(studies::list))
-        .route("/v1/studies/{name}", get(studies::show))
-        .route("/v1/studies/{name}/records", get(records::records))
-        .route("/v1/studies/{name}/trials/{trial}/log", get(logs::of_all))
-        .route_layer(from_fn_with_state(context.clone(), proxy::by_leader_or_voter));
-    Router::new()
-        .route("/metrics", get(metrics::page))
-        .route("/v1/hello", get(hello))
-        .route("/v1/raft/{call}", raft)
-        .route("/v1/journals/{cluster}/{node}", get(journal))
-        .route("/v1/nodes", get(nodes::list))
-        .route("/v1/nodes/{name}/shards", post(shards::register).layer(creation_bytes_max))
-        .route("/v1/held", post(shards::held).layer(creation_bytes_max))
-        .route("/v1/creations/{id}", get(records::creation))
-        .route("/v1/logs/{study}/{trial}", get(logs::of_this))
-        .merge(by_leader)
-        .merge(by_leader_or_voter)
+    let mut by_any_node = Router::new();
+    let mut by_leader = Router::new()
+        .route("/v1/members/{name}/{command}", post(members::unknown_command))
+        .route("/v1/studies/{name}/{command}", post(changes::unknown_command));
+    let mut by_leader_or_voter = Router::new();
+    for route in operations::routes() {
+        let router = match route.responder {
+            Responder::AnyNode => &mut by_any_node,
+            Responder::Leader => &mut by_leader,
+            Responder::LeaderOrVoter => &mut by_leader_or_voter,
+        };
+        *router = std::mem::take(router).route(route.path, route.handler);
+    }
+    let to_leader = from_fn_with_state(context.clone(), proxy::by_leader);
+    let to_leader_or_voter = from_fn_with_state(context.clone(), proxy::by_leader_or_voter);
+    by_any_node
+        .merge(by_leader.route_layer(to_leader))
+        .merge(by_leader_or_voter.route_layer(to_leader_or_voter))
         .fallback(nothing)
         .with_state(context.clone())
         .merge(blobs)

@@ -9,6 +9,7 @@ use http_body_util::BodyExt;
 use std::sync::Arc;
 use tokio::time::timeout;
 use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::cluster::operations;
 use wallaby_core::ids::Digest;
 use wallaby_links::peers::LinkError;
 
@@ -26,7 +27,7 @@ impl Client {
         self.studies().await?;
         let (addresses, mut tried) = (self.addresses().clone(), Vec::new());
         for address in addresses {
-            match self.read(&address, "/v1/backup").await {
+            match self.read(&address, &operations::export_journal().path).await {
                 Ok(body) => return pour(&address, body, take).await,
                 Err(LinkError::Refused { status, words, .. })
                     if status == StatusCode::FORBIDDEN =>
@@ -49,7 +50,7 @@ impl Client {
         digest: Digest,
         store: &Arc<BlobStore>,
     ) -> Result<bool, Error> {
-        let path = format!("/v1/blobs/{digest}?anywhere=1");
+        let path = operations::get_blob(digest).query("anywhere", 1).path;
         let (addresses, mut tried) = (self.addresses().clone(), Vec::new());
         for address in addresses {
             let body = match self.read(&address, &path).await {

@@ -1,27 +1,21 @@
-//! What a client asks of studies: to take one, to tell of it, to steer it.
+//! What a client asks of studies: to take one, to tell of it, to send its blobs.
 
 use super::access::Access;
-use super::{ANSWER_WAIT, Client, ClusterError, ORDER_WAIT, Question, decode, refused, words};
-use bytes::{Bytes, BytesMut};
-use http::{Method, StatusCode};
+use super::{Client, ClusterError, refused, words};
+use bytes::BytesMut;
+use http::StatusCode;
 use http_body_util::BodyExt;
-use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::{
-    BLOB_FROM_HEADER, Created, Holder, LogPart, PlanAnswer, PlanRequest, PriorityBody, RunningInfo,
-    StudyInfo, WebhookTold,
+    BLOB_FROM_HEADER, Created, Holder, LogPart, PlanAnswer, PlanRequest, RunningInfo, StudyInfo,
 };
 use wallaby_actors::cluster::format_of;
-use wallaby_core::cluster::label::LabelChange;
-use wallaby_core::encoding::{Versioned, encode};
+use wallaby_actors::cluster::operations;
 use wallaby_core::ids::Digest;
-use wallaby_core::ids::TrialId;
 use wallaby_core::record::{Creation, Entry};
-use wallaby_core::spec::Budget;
-use wallaby_core::value::Config;
 use wallaby_links::peers::LinkError;
 use wallaby_links::protocol::Protocols;
 
@@ -39,29 +33,14 @@ pub(crate) struct Blob {
     pub(crate) bytes: u64,
 }
 
-/// What can be told to a study.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Steer {
-    /// Start no more units.
-    Pause,
-    /// Go on.
-    Resume,
-    /// End.
-    Cancel,
-}
-
 impl Client {
     /// Where a study's data is to go.
     ///
     /// # Errors
     /// No answer, or another study of that name.
     pub(crate) async fn plan(&self, request: &PlanRequest) -> Result<PlanAnswer, ClusterError> {
-        let body = serde_json::to_vec(request).expect("texts and numbers are JSON");
-        let (path, wait) = ("/v1/studies/plan", ORDER_WAIT);
-        let question =
-            Question { method: Method::POST, path, body: body.into(), wait, tells: None };
-        let (address, answer) = self.ask(question).await?;
-        let plan: PlanAnswer = decode(&address, &answer.body)?;
+        let (address, plan) =
+            self.exchange(operations::plan_study(request), Duration::ZERO).await?;
         let blobs = request.blobs.len();
         if plan.holders.len() != blobs || plan.missing.len() != blobs {
             let what = format!("a plan that is not of {blobs} blobs");
@@ -76,7 +55,7 @@ impl Client {
     /// # Errors
     /// None does, with the reason of each.
     pub(crate) async fn put(&self, blob: &Blob, holders: &[Holder]) -> Result<(), ClusterError> {
-        let path = format!("/v1/blobs/{}", blob.digest);
+        let path = operations::put_blob(blob.digest).path;
         let mut tried: Vec<(String, String)> = Vec::new();
         let known = self.addresses().clone();
         let is_user = matches!(self.access, Access::Token(_));
@@ -110,19 +89,11 @@ impl Client {
         priority: Option<u32>,
         creation: &Creation,
     ) -> Result<Created, ClusterError> {
-        let priority = priority.map(|priority| format!("&priority={priority}"));
-        let path = format!("/v1/studies?name={}{}", segment(name), priority.unwrap_or_default());
-        let body = self.body(creation).await?;
-        let (tells, wait) = (status_of(name), ORDER_WAIT);
-        let (method, tells) = (Method::POST, Some(tells.as_str()));
-        let question = Question { method, path: &path, body: body.into(), wait, tells };
-        let (address, answer) = self.ask(question).await?;
-        decode(&address, &answer.body)
-    }
-
-    /// A request body that every node of the cluster can decode.
-    async fn body(&self, value: &impl Versioned) -> Result<Vec<u8>, ClusterError> {
-        Ok(encode(value, format_of(self.protocol().await?.min(Protocols::own().newest))))
+        let mut request = operations::submit_study(creation).query("name", name);
+        if let Some(priority) = priority {
+            request = request.query("priority", priority);
+        }
+        self.call(request.verified_by(format!("wallaby status {name}"))).await
     }
 
     /// All studies.
@@ -130,7 +101,7 @@ impl Client {
     /// # Errors
     /// No answer.
     pub(crate) async fn studies(&self) -> Result<Vec<StudyInfo>, ClusterError> {
-        self.get("/v1/studies").await
+        self.call(operations::list_studies()).await
     }
 
     /// One study.
@@ -138,7 +109,7 @@ impl Client {
     /// # Errors
     /// No answer, or no such study.
     pub(crate) async fn study(&self, name: &str) -> Result<StudyInfo, ClusterError> {
-        self.get(&of(name, "")).await
+        self.call(operations::show_study(name)).await
     }
 
     /// What the program of a trial has printed on each node, after what is `known` of it.
@@ -151,9 +122,11 @@ impl Client {
         trial: u32,
         known: &BTreeMap<String, u64>,
     ) -> Result<Vec<LogPart>, ClusterError> {
-        let known = known.iter().map(|(node, after)| format!("{}={after}", segment(node)));
-        let known = known.collect::<Vec<_>>().join("&");
-        self.get(&of(name, &format!("/trials/{trial}/log?{known}"))).await
+        let mut request = operations::read_log(name, trial);
+        for (node, after) in known {
+            request = request.query(node, after);
+        }
+        self.call(request).await
     }
 
     /// What the slots run of a study.
@@ -161,7 +134,7 @@ impl Client {
     /// # Errors
     /// No answer, or no such study.
     pub(crate) async fn running(&self, name: &str) -> Result<Vec<RunningInfo>, ClusterError> {
-        self.get(&of(name, "/running")).await
+        self.call(operations::list_units(name)).await
     }
 
     /// The records of a study from number `from` on; if there is none yet, waits up to `wait` for
@@ -176,116 +149,16 @@ impl Client {
         wait: Duration,
     ) -> Result<Vec<Entry>, ClusterError> {
         let format = format_of(Protocols::own().newest) as u16;
-        let path =
-            of(name, &format!("/records?from={from}&wait={}&format={format}", wait.as_millis()));
-        let wait = ANSWER_WAIT + wait;
-        let (method, body) = (Method::GET, Bytes::new());
-        let question = Question { method, path: &path, body, wait, tells: None };
-        let (address, answer) = self.ask(question).await?;
+        let request = operations::read_records(name)
+            .query("from", from)
+            .query("wait", wait.as_millis())
+            .query("format", format);
+        let (address, body) = self.exchange(request, wait).await?;
         let garbled = |what: String| ClusterError::Garbled { address: address.clone(), what };
         let records: Vec<Vec<u8>> =
-            postcard::from_bytes(&answer.body).map_err(|error| garbled(error.to_string()))?;
+            postcard::from_bytes(&body).map_err(|error| garbled(error.to_string()))?;
         let entries = records.iter().map(|record| Entry::decode(record));
         entries.collect::<Result<_, _>>().map_err(|error| garbled(error.to_string()))
-    }
-
-    /// Tells a study what to do.
-    ///
-    /// # Errors
-    /// No answer, no such study, or one that has ended.
-    pub(crate) async fn steer(&self, name: &str, steer: Steer) -> Result<(), ClusterError> {
-        let verb = match steer {
-            Steer::Pause => "/pause",
-            Steer::Resume => "/resume",
-            Steer::Cancel => "/cancel",
-        };
-        self.order(Method::POST, &of(name, verb), Bytes::new(), &status_of(name)).await
-    }
-
-    /// Gives a study another budget; one that has ended goes on.
-    ///
-    /// # Errors
-    /// No answer, no such study, one that was cancelled, or a budget that it cannot have.
-    pub(crate) async fn extend(
-        &self,
-        name: &str,
-        budget: &Budget,
-        key: Option<Digest>,
-    ) -> Result<(), ClusterError> {
-        self.set(name, &keyed("/budget", key), budget).await
-    }
-
-    /// Runs failed trials again.
-    ///
-    /// # Errors
-    /// No response, no such study, or one that was cancelled.
-    pub(crate) async fn retry(&self, name: &str, trials: &[TrialId]) -> Result<(), ClusterError> {
-        self.set(name, "/retry", &trials).await
-    }
-
-    /// Has a study try a configuration next.
-    ///
-    /// # Errors
-    /// No answer, no such study, or one that was cancelled.
-    pub(crate) async fn enqueue(
-        &self,
-        name: &str,
-        config: &Config,
-        key: Option<Digest>,
-    ) -> Result<(), ClusterError> {
-        let body = self.body(config).await?;
-        self.order(Method::POST, &of(name, &keyed("/trials", key)), body.into(), &status_of(name))
-            .await
-    }
-
-    /// Removes a study that has ended.
-    ///
-    /// # Errors
-    /// No answer, no such study, or one that is under way.
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), ClusterError> {
-        self.order(Method::DELETE, &of(name, ""), Bytes::new(), &status_of(name)).await
-    }
-
-    /// Gives a study another share of the slots.
-    ///
-    /// # Errors
-    /// No answer, no such study, or one that has ended.
-    pub(crate) async fn set_priority(&self, name: &str, priority: u32) -> Result<(), ClusterError> {
-        self.set(name, "/priority", &PriorityBody { priority }).await
-    }
-
-    /// Keeps what somebody says anew of a study.
-    ///
-    /// # Errors
-    /// No answer, no such study, or a text that is too long.
-    pub(crate) async fn change_label(
-        &self,
-        name: &str,
-        change: &LabelChange,
-    ) -> Result<(), ClusterError> {
-        self.set(name, "/label", change).await
-    }
-
-    /// Notes that the address that a study names was told of it.
-    ///
-    /// # Errors
-    /// No answer, or no such study.
-    pub(crate) async fn set_told(
-        &self,
-        name: &str,
-        told: &WebhookTold,
-    ) -> Result<(), ClusterError> {
-        self.set(name, "/told", told).await
-    }
-
-    async fn set(
-        &self,
-        name: &str,
-        part: &str,
-        value: &impl Serialize,
-    ) -> Result<(), ClusterError> {
-        let body = serde_json::to_vec(value).expect("texts and numbers are JSON");
-        self.order(Method::PUT, &of(name, part), body.into(), &status_of(name)).await
     }
 
     /// A blob, from whichever node has a copy that is whole.
@@ -330,9 +203,11 @@ impl Client {
         damaged: &mut BTreeSet<String>,
     ) -> Result<Option<Vec<u8>>, LinkError> {
         loop {
-            let without: String = damaged.iter().map(|node| format!("&not={node}")).collect();
-            let path = format!("/v1/blobs/{digest}?anywhere=1{without}");
-            let (bytes, from) = match self.download(address, &path).await {
+            let mut request = operations::get_blob(digest).query("anywhere", 1);
+            for node in damaged.iter() {
+                request = request.query("not", node);
+            }
+            let (bytes, from) = match self.download(address, &request.path).await {
                 Err(LinkError::Refused { status: StatusCode::NOT_FOUND, .. }) => return Ok(None),
                 answered => answered?,
             };
@@ -361,40 +236,5 @@ impl Client {
                 whole.extend_from_slice(&data);
             }
         }
-    }
-}
-
-/// The command that shows what has become of a study.
-fn status_of(study: &str) -> String {
-    format!("wallaby status {study}")
-}
-
-/// A path with an idempotency key. In the query, because proxies drop headers.
-fn keyed(path: &str, key: Option<Digest>) -> String {
-    key.map_or(path.to_owned(), |key| format!("{path}?key={key}"))
-}
-
-fn of(study: &str, rest: &str) -> String {
-    format!("/v1/studies/{}{rest}", segment(study))
-}
-
-/// A name as a part of a path or a query: what may not stand there is written as `%XX`.
-pub(super) fn segment(name: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    let write = |byte: u8| match plain(byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    name.bytes().map(write).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_name_leaves_its_place_in_a_path() {
-        assert_eq!(of("digits-2", "/pause"), "/v1/studies/digits-2/pause");
-        assert_eq!(segment("../a b?é"), "..%2Fa%20b%3F%C3%A9");
     }
 }

@@ -3,13 +3,14 @@
 use super::super::api_types::PriorityBody;
 use super::answers::Refusal;
 use super::asker::Asker;
+use super::binding::JsonBody;
 use super::context::ApiContext;
-use super::studies::{history, read_digest, read_json, study_named};
+use super::operations::{self, Request};
+use super::studies::{history, read_digest, study_named};
 use crate::cluster::upgrade::upgrade_required;
 use crate::scheduler::Question;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Deserialize;
 use wallaby_core::cluster::{PRIORITIES, StudyId};
@@ -20,23 +21,58 @@ use wallaby_core::record::DecodeError;
 use wallaby_core::spec::{Budget, Spec, SpecError};
 use wallaby_core::value::Config;
 
-pub(super) async fn command(
+/// The request whose handler below passes `event` to the study. `None` if users cannot send it.
+pub fn event_request<'a>(study: &str, event: &'a Event) -> Option<Request<'a, ()>> {
+    Some(match event {
+        Event::Once(key, event) => event_request(study, event)?.query("key", key),
+        Event::PauseRequested => operations::pause_study(study),
+        Event::ResumeRequested => operations::resume_study(study),
+        Event::CancelRequested => operations::cancel_study(study),
+        Event::BudgetWanted(budget) => operations::set_budget(study, budget),
+        Event::ConfigWanted(config) => operations::enqueue_trial(study, config),
+        Event::RetryWanted(trials) => operations::retry_trials(study, trials),
+        _ => return None,
+    })
+}
+
+pub(super) async fn pause(
     State(context): State<ApiContext>,
-    Path((name, command)): Path<(String, String)>,
+    Path(name): Path<String>,
     asker: Asker,
-) -> Result<Response, Refusal> {
-    let event = match command.as_str() {
-        "pause" => Event::PauseRequested,
-        "resume" => Event::ResumeRequested,
-        "cancel" => Event::CancelRequested,
-        _ => {
-            let error = format!("{command:?} is not a command, expected pause, resume or cancel");
-            return Err(Refusal::new(StatusCode::NOT_FOUND, error));
-        }
-    };
-    let study = study_named(&context, &name)?;
+) -> Result<StatusCode, Refusal> {
+    change_phase(&context, &name, Event::PauseRequested, asker).await
+}
+
+pub(super) async fn resume(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+    asker: Asker,
+) -> Result<StatusCode, Refusal> {
+    change_phase(&context, &name, Event::ResumeRequested, asker).await
+}
+
+pub(super) async fn cancel(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+    asker: Asker,
+) -> Result<StatusCode, Refusal> {
+    change_phase(&context, &name, Event::CancelRequested, asker).await
+}
+
+pub(super) async fn unknown_command(Path((_, command)): Path<(String, String)>) -> Refusal {
+    let error = format!("{command:?} is not a command, expected pause, resume or cancel");
+    Refusal::new(StatusCode::NOT_FOUND, error)
+}
+
+async fn change_phase(
+    context: &ApiContext,
+    name: &str,
+    event: Event,
+    asker: Asker,
+) -> Result<StatusCode, Refusal> {
+    let study = study_named(context, name)?;
     let expected = format!("study {name:?} has ended, expected one that is running");
-    tell(&context, study, event, asker, expected).await
+    tell(context, study, event, asker, expected).await
 }
 
 /// Tells a study something; `expected` says what is wrong if it is over.
@@ -46,10 +82,10 @@ async fn tell(
     event: Event,
     asker: Asker,
     expected: String,
-) -> Result<Response, Refusal> {
+) -> Result<StatusCode, Refusal> {
     let event = |answer| asker.asks(Question::Tell { study, event: event.clone(), answer });
     if context.change(event).await? {
-        return Ok(StatusCode::NO_CONTENT.into_response());
+        return Ok(StatusCode::NO_CONTENT);
     }
     Err(Refusal::new(StatusCode::CONFLICT, expected))
 }
@@ -71,9 +107,8 @@ pub(super) async fn extend(
     Path(name): Path<String>,
     Query(once): Query<Idempotency>,
     asker: Asker,
-    body: Bytes,
-) -> Result<Response, Refusal> {
-    let budget: Budget = read_json(&body)?;
+    JsonBody(budget): JsonBody<Budget>,
+) -> Result<StatusCode, Refusal> {
     if budget.trial_timeout_seconds.is_some() {
         require_format_3(&context, "budget.trial_timeout")?;
     }
@@ -96,7 +131,7 @@ pub(super) async fn enqueue(
     Query(once): Query<Idempotency>,
     asker: Asker,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<StatusCode, Refusal> {
     let refused = |error: DecodeError| {
         let error = format!("{error}, expected a configuration");
         Refusal::new(StatusCode::BAD_REQUEST, error)
@@ -111,9 +146,8 @@ pub(super) async fn retry(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
     asker: Asker,
-    body: Bytes,
-) -> Result<Response, Refusal> {
-    let trials: Vec<TrialId> = read_json(&body)?;
+    JsonBody(trials): JsonBody<Vec<TrialId>>,
+) -> Result<StatusCode, Refusal> {
     require_format_3(&context, "retry")?;
     let study = study_named(&context, &name)?;
     tell(&context, study, Event::RetryWanted(trials), asker, cancelled(&name)).await
@@ -136,10 +170,10 @@ pub(super) async fn remove(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
     asker: Asker,
-) -> Result<Response, Refusal> {
+) -> Result<StatusCode, Refusal> {
     let study = study_named(&context, &name)?;
     if context.change(|answer| asker.asks(Question::Remove { study, answer })).await? {
-        return Ok(StatusCode::NO_CONTENT.into_response());
+        return Ok(StatusCode::NO_CONTENT);
     }
     let error = format!("study {name:?} is running: cancel it first");
     Err(Refusal::new(StatusCode::CONFLICT, error))
@@ -149,14 +183,13 @@ pub(super) async fn prioritise(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
     asker: Asker,
-    body: Bytes,
-) -> Result<Response, Refusal> {
-    let asked: PriorityBody = read_json(&body)?;
+    JsonBody(asked): JsonBody<PriorityBody>,
+) -> Result<StatusCode, Refusal> {
     let priority = checked_priority(asked.priority)?;
     let study = study_named(&context, &name)?;
     let question = |answer| asker.asks(Question::Prioritise { study, priority, answer });
     context.change(question).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(StatusCode::NO_CONTENT)
 }
 
 pub(super) fn checked_priority(priority: u32) -> Result<u32, Refusal> {

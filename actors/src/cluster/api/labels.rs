@@ -3,13 +3,12 @@
 use super::super::api_types::WebhookTold;
 use super::answers::Refusal;
 use super::asker::Asker;
+use super::binding::JsonBody;
 use super::context::ApiContext;
-use super::studies::{read_json, study_named};
+use super::studies::study_named;
 use crate::scheduler::Question;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use wallaby_core::cluster::label::{LABEL_CHARS_MAX, LabelChange};
 
 /// How many characters the diary has of why a webhook was not told.
@@ -19,13 +18,12 @@ pub(super) async fn label(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
     asker: Asker,
-    body: Bytes,
-) -> Result<Response, Refusal> {
-    let change: LabelChange = read_json(&body)?;
+    JsonBody(change): JsonBody<LabelChange>,
+) -> Result<StatusCode, Refusal> {
     let study = study_named(&context, &name)?;
     let ask = |answer| asker.asks(Question::Label { study, change, answer });
     match context.change(ask).await? {
-        true => Ok(StatusCode::NO_CONTENT.into_response()),
+        true => Ok(StatusCode::NO_CONTENT),
         false => {
             let error =
                 format!("all notes and tags: expected at most {LABEL_CHARS_MAX} characters");
@@ -37,11 +35,10 @@ pub(super) async fn label(
 pub(super) async fn told(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-    body: Bytes,
-) -> Result<Response, Refusal> {
-    let mut told: WebhookTold = read_json(&body)?;
+    JsonBody(mut told): JsonBody<WebhookTold>,
+) -> Result<StatusCode, Refusal> {
     told.why = told.why.map(|why| why.chars().take(WHY_CHARS_MAX).collect());
     let study = study_named(&context, &name)?;
     context.change(|answer| Question::Told { study, told, answer }).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(StatusCode::NO_CONTENT)
 }

@@ -2,6 +2,7 @@
 
 use super::answers::Refusal;
 use super::context::ApiContext;
+use super::operations;
 use super::studies::study_named;
 use crate::cluster::api_types::LogPart;
 use crate::logs;
@@ -50,7 +51,7 @@ pub(super) async fn of_all(
         let (peers, node, address) =
             (context.peers().clone(), listing.member.name, listing.member.address);
         let after = known.get(&node).copied().unwrap_or_default();
-        let path = format!("/v1/logs/{study}/{trial}?after={after}");
+        let path = operations::read_node_log(study, trial).query("after", after).path;
         asking.spawn(async move {
             let asked = peers.request(&address, Method::GET, &path, Bytes::new(), ANSWER).await;
             let bytes = asked.ok()?.body;

@@ -3,16 +3,15 @@
 
 use super::super::api_types::{MemberInfo, MembersInfo, Role, VotersBody};
 use super::answers::Refusal;
+use super::binding::JsonBody;
 use super::context::ApiContext;
 use super::nodes::{require_majority_without, state_of};
-use super::studies::read_json;
 use crate::directory::{Listing, Presence};
 use crate::journal::Leadership;
 use crate::scheduler::Question;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Json;
-use bytes::Bytes;
 use std::collections::BTreeSet;
 use wallaby_core::cluster::{MemberOrder, Members, is_voters};
 use wallaby_core::ids::NodeId;
@@ -72,9 +71,8 @@ fn info(context: &ApiContext, members: &Members, now: &Leadership, node: NodeId)
 /// So many nodes are to vote.
 pub(super) async fn set_voters(
     State(context): State<ApiContext>,
-    body: Bytes,
+    JsonBody(body): JsonBody<VotersBody>,
 ) -> Result<StatusCode, Refusal> {
-    let body: VotersBody = read_json(&body)?;
     if !is_voters(body.voters) {
         let error = format!("cannot have {} voters, expected 1, 3, 5 or 7", body.voters);
         return Err(Refusal::new(StatusCode::BAD_REQUEST, error));
@@ -82,48 +80,59 @@ pub(super) async fn set_voters(
     order(&context, MemberOrder::Voters(body.voters)).await
 }
 
-/// Promotes, demotes or removes a node.
-pub(super) async fn command(
+pub(super) async fn promote(
     State(context): State<ApiContext>,
-    Path((name, command)): Path<(String, String)>,
+    Path(name): Path<String>,
 ) -> Result<StatusCode, Refusal> {
     let (members, now) = known(&context)?;
     let node = find(&context, &members, &now, &name)?;
-    let there = context.directory().numbered(node).is_some_and(|l| l.presence != Presence::Left);
-    let conflict = |error: String| Refusal::new(StatusCode::CONFLICT, error);
-    match command.as_str() {
-        "promote" if !there => {
-            Err(conflict(format!("{name:?} is offline and cannot become a voter")))
-        }
-        "promote" => order(&context, MemberOrder::Promoted(node)).await,
-        "demote" => {
-            let spare = |listing: &Listing| {
-                listing.presence == Presence::Alive
-                    && listing
-                        .id()
-                        .is_some_and(|id| !now.voters.contains(&id) && !members.is_demoted(id))
-            };
-            let few = now.voters.len() <= members.voters as usize;
-            if few && now.voters.contains(&node) && !context.directory().all().iter().any(spare) {
-                return Err(conflict(format!(
-                    "no other live node can replace {name:?} as a voter: start one, or lower the \
-                     number of voters first (`wallaby members target N`)"
-                )));
-            }
-            order(&context, MemberOrder::Demoted(node)).await
-        }
-        "remove" => {
-            if there {
-                require_majority_without(&context, node)?;
-                context.ask(|answer| Question::Drain { node, answer }).await?;
-            }
-            order(&context, MemberOrder::Removed(node)).await
-        }
-        other => {
-            let error = format!("{other:?}: expected promote, demote or remove");
-            Err(Refusal::new(StatusCode::NOT_FOUND, error))
-        }
+    if !is_online(&context, node) {
+        let error = format!("{name:?} is offline and cannot become a voter");
+        return Err(Refusal::new(StatusCode::CONFLICT, error));
     }
+    order(&context, MemberOrder::Promoted(node)).await
+}
+
+pub(super) async fn demote(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, Refusal> {
+    let (members, now) = known(&context)?;
+    let node = find(&context, &members, &now, &name)?;
+    let spare = |listing: &Listing| {
+        listing.presence == Presence::Alive
+            && listing.id().is_some_and(|id| !now.voters.contains(&id) && !members.is_demoted(id))
+    };
+    let few = now.voters.len() <= members.voters as usize;
+    if few && now.voters.contains(&node) && !context.directory().all().iter().any(spare) {
+        let error = format!(
+            "no other live node can replace {name:?} as a voter: start one, or lower the \
+             number of voters first (`wallaby members target N`)"
+        );
+        return Err(Refusal::new(StatusCode::CONFLICT, error));
+    }
+    order(&context, MemberOrder::Demoted(node)).await
+}
+
+pub(super) async fn remove(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, Refusal> {
+    let (members, now) = known(&context)?;
+    let node = find(&context, &members, &now, &name)?;
+    if is_online(&context, node) {
+        require_majority_without(&context, node)?;
+        context.ask(|answer| Question::Drain { node, answer }).await?;
+    }
+    order(&context, MemberOrder::Removed(node)).await
+}
+
+pub(super) async fn unknown_command(Path((_, command)): Path<(String, String)>) -> Refusal {
+    Refusal::new(StatusCode::NOT_FOUND, format!("{command:?}: expected promote, demote or remove"))
+}
+
+fn is_online(context: &ApiContext, node: NodeId) -> bool {
+    context.directory().numbered(node).is_some_and(|listing| listing.presence != Presence::Left)
 }
 
 /// The node of this name or number, also one that is dead.

@@ -11,7 +11,7 @@ use crate::history::History;
 use crate::scheduler::{Lacking, Question};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Json, Response};
+use axum::response::Json;
 use std::collections::BTreeMap;
 use wallaby_core::cluster::Catalog;
 use wallaby_core::cluster::{Cause, Listed, Moved, StudyId, want_of_majority};
@@ -28,26 +28,28 @@ pub(super) fn history(context: &ApiContext) -> Result<&History, Refusal> {
     context.voter().map(|voter| &voter.history).ok_or_else(none)
 }
 
-pub(super) async fn list(State(context): State<ApiContext>) -> Result<Response, Refusal> {
+pub(super) async fn list(
+    State(context): State<ApiContext>,
+) -> Result<Json<Vec<StudyInfo>>, Refusal> {
     let history = history(&context)?;
     let volatile = Volatile::ask(&context).await;
     let infos = history.read(|catalog| {
         let studies = catalog.studies();
         studies.map(|(id, listed)| info(catalog, id, listed, &volatile)).collect::<Vec<_>>()
     });
-    Ok(Json(infos).into_response())
+    Ok(Json(infos))
 }
 
 pub(super) async fn show(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-) -> Result<Response, Refusal> {
+) -> Result<Json<StudyInfo>, Refusal> {
     let history = history(&context)?;
     let volatile = Volatile::ask(&context).await;
     let found = history.read(|catalog| {
         catalog.named(&name).map(|(id, listed)| info(catalog, id, listed, &volatile))
     });
-    Ok(Json(found.ok_or_else(|| unknown(&context, &name))?).into_response())
+    Ok(Json(found.ok_or_else(|| unknown(&context, &name))?))
 }
 
 /// A study that this node does not know. Without a leader it may only not know it yet.
@@ -191,7 +193,7 @@ fn end_words(cause: Conclusion) -> &'static str {
 pub(super) async fn running(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
-) -> Result<Response, Refusal> {
+) -> Result<Json<Vec<RunningInfo>>, Refusal> {
     let id = study_named(&context, &name)?;
     let running = context.ask(Question::Running).await?;
     let of_study = running.into_iter().filter(|(study, ..)| *study == id);
@@ -204,7 +206,7 @@ pub(super) async fn running(
         })
         .collect();
     infos.sort_by_key(|info| info.slot);
-    Ok(Json(infos).into_response())
+    Ok(Json(infos))
 }
 
 pub(super) fn study_named(context: &ApiContext, name: &str) -> Result<StudyId, Refusal> {

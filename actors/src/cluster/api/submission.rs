@@ -3,14 +3,16 @@
 use super::super::api_types::{Created, Holder, PlanAnswer, PlanRequest};
 use super::answers::Refusal;
 use super::asker::Asker;
+use super::binding::JsonBody;
 use super::changes::{checked_priority, require_format_3};
 use super::context::ApiContext;
-use super::studies::{history, read_digest, read_json};
+use super::operations;
+use super::studies::{history, read_digest};
 use crate::exchange::STAMP;
 use crate::scheduler::{Found, Question, Submitted};
 use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode};
-use axum::response::{IntoResponse, Json, Response};
+use axum::response::Json;
 use bytes::Bytes;
 use serde::Deserialize;
 use std::time::Duration;
@@ -25,9 +27,8 @@ const HAS: Duration = Duration::from_secs(5);
 
 pub(super) async fn plan(
     State(context): State<ApiContext>,
-    body: Bytes,
-) -> Result<Response, Refusal> {
-    let request: PlanRequest = read_json(&body)?;
+    JsonBody(request): JsonBody<PlanRequest>,
+) -> Result<Json<PlanAnswer>, Refusal> {
     let mut blobs = Vec::with_capacity(request.blobs.len());
     for blob in &request.blobs {
         blobs.push((read_digest(&blob.digest)?, blob.bytes));
@@ -53,7 +54,7 @@ pub(super) async fn plan(
     }
     let missing = planned.held.iter().map(Vec::is_empty).collect();
     let study = study.map(|_| request.name);
-    Ok(Json(PlanAnswer { study, holders, missing }).into_response())
+    Ok(Json(PlanAnswer { study, holders, missing }))
 }
 
 /// How a study is submitted.
@@ -68,7 +69,7 @@ pub(super) async fn submit(
     Query(submission): Query<Submission>,
     asker: Asker,
     body: Bytes,
-) -> Result<Response, Refusal> {
+) -> Result<(StatusCode, Json<Created>), Refusal> {
     let bad = |error: String| Refusal::new(StatusCode::BAD_REQUEST, error);
     let mut creation: Creation =
         decode(&body).map_err(|error| bad(format!("not a study: {error}")))?;
@@ -98,7 +99,7 @@ pub(super) async fn submit(
             return Err(Refusal::new(StatusCode::CONFLICT, error));
         }
     };
-    Ok((status, Json(Created { name, id: u64::from(id.0) })).into_response())
+    Ok((status, Json(Created { name, id: u64::from(id.0) })))
 }
 
 /// Where the data of a study lies that its submitter has sent.
@@ -127,7 +128,7 @@ async fn find_data(context: &ApiContext, creation: &Creation) -> Result<Vec<Foun
 async fn find_blob(context: ApiContext, digest: Digest, nodes: Vec<NodeId>) -> Option<Found> {
     for node in nodes {
         let Some(listing) = context.directory().numbered(node) else { continue };
-        let path = format!("/v1/blobs/{digest}");
+        let path = operations::probe_blob(digest).path;
         let (address, nothing) = (&listing.member.address, Bytes::new());
         let asked = context.peers().request(address, Method::HEAD, &path, nothing, HAS);
         if let Ok(answer) = asked.await {

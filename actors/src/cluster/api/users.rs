@@ -2,13 +2,13 @@
 
 use super::answers::Refusal;
 use super::asker::Asker;
+use super::binding::JsonBody;
 use super::context::ApiContext;
-use super::studies::{history, read_json};
+use super::studies::history;
 use crate::scheduler::Question;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Json;
-use bytes::Bytes;
 use std::collections::BTreeMap;
 use wallaby_core::cluster::user::User;
 use wallaby_core::spec::is_name;
@@ -23,13 +23,12 @@ pub(super) async fn set(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
     asker: Asker,
-    body: Bytes,
+    JsonBody(user): JsonBody<User>,
 ) -> Result<StatusCode, Refusal> {
     if !is_name(&name) {
         let error = format!("user {name:?}: expected letters, digits, - and _");
         return Err(Refusal::new(StatusCode::BAD_REQUEST, error));
     }
-    let user: User = read_json(&body)?;
     change(&context, name, Some(user), asker).await
 }
 

@@ -2,8 +2,8 @@
 
 use super::DEADLINE;
 use super::study::Made;
+use crate::cluster::Client;
 use crate::cluster::config::{ClusterConfig, Given};
-use crate::cluster::{Client, Steer};
 use crate::error::Error;
 use crate::node::dev::{DevFolder, NodeProcess, Plan, ready};
 use crate::run::launch::{prepare_quietly, read_study};
@@ -15,6 +15,7 @@ use std::process::Child;
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::{NodeInfo, Role};
+use wallaby_actors::cluster::operations;
 use wallaby_train::Registry;
 
 /// How many nodes, each of one slot; all of them vote.
@@ -132,7 +133,7 @@ impl Local {
 
     /// Ends a study.
     pub(super) async fn cancel(&self, name: &str) -> Result<(), Error> {
-        Ok(self.client.steer(name, Steer::Cancel).await?)
+        Ok(self.client.call(operations::cancel_study(name)).await?)
     }
 }
 
