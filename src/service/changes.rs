@@ -72,7 +72,7 @@ impl Service {
         if assignments.is_empty() {
             return Err(Error::Usage("config: expected at least one hyperparameter".to_owned()));
         }
-        self.once(&*handle, study, &assignments, |recorded, key| {
+        self.once(&*handle, study, assignments, |recorded, key| {
             let overrides: Vec<_> =
                 assignments.iter().map(|it| format!("search.first.{it}")).collect();
             let file = reread(&recorded, &overrides, &self.registry).map_err(|error| {

@@ -5,11 +5,10 @@
 
 use super::handle::StudyHandle;
 use super::{Service, new_token};
-use crate::api::requests::StudyRef;
+use crate::api::requests::{ExtendRequest, StudyRef};
 use crate::api::responses::Ack;
 use crate::error::{Code, Error};
 use crate::run::recorded::Recorded;
-use std::fmt::Debug;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -20,17 +19,44 @@ use wallaby_core::ids::Digest;
 /// After this long, the same request counts as a new one.
 const EXPIRY: Duration = Duration::from_secs(24 * 3600);
 
+/// The text that identifies a request. Its digest is journaled, so the text must never change.
+pub(super) trait RequestText {
+    fn text(&self) -> String;
+}
+
+impl RequestText for ExtendRequest {
+    fn text(&self) -> String {
+        let Self { trials, epochs, wall_clock, compute, trial_timeout, target, lag } = self;
+        format!(
+            "ExtendRequest {{ trials: {trials:?}, epochs: {epochs:?}, wall_clock: {wall_clock:?}, \
+             compute: {compute:?}, trial_timeout: {trial_timeout:?}, target: {target:?}, \
+             lag: {lag:?} }}"
+        )
+    }
+}
+
+/// The assignments of an enqueued configuration.
+impl RequestText for [String] {
+    fn text(&self) -> String {
+        format!("{self:?}")
+    }
+}
+
+fn request_digest(prefix: &str, request: &(impl RequestText + ?Sized)) -> Digest {
+    Digest::of(format!("{prefix:?} {}", request.text()).as_bytes())
+}
+
 impl Service {
     /// Calls `apply` with the study and the key to send, unless an earlier attempt has succeeded.
     pub(super) fn once<T: From<Ack>>(
         &self,
         handle: &dyn StudyHandle,
         study: &StudyRef,
-        request: &dyn Debug,
+        request: &(impl RequestText + ?Sized),
         apply: impl FnOnce(Recorded, Option<Digest>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let recorded = handle.read()?;
-        let digest = |prefix: &str| Digest::of(format!("{prefix:?} {request:?}").as_bytes());
+        let digest = |prefix: &str| request_digest(prefix, request);
         let (mut key, mut pending) = (self.idempotency_key.clone(), None);
         if let (None, Some(scope)) = (&key, handle.retry_scope()) {
             let name = digest(&format!("{scope} {:?}", self.caller.name())).to_string();
@@ -106,5 +132,25 @@ impl Pending {
     fn remove(self) {
         // Emptied too, for a process that has opened it and is about to lock it.
         let _ = (self._lock.set_len(0), fs::remove_file(&self.path));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_have_the_digests_that_earlier_releases_journaled() {
+        let extend =
+            ExtendRequest { trials: Some("+16".to_owned()), lag: Some(2), ..Default::default() };
+        let released = concat!(
+            r#""key" ExtendRequest { trials: Some("+16"), epochs: None, wall_clock: None, "#,
+            "compute: None, trial_timeout: None, target: None, lag: Some(2) }"
+        );
+        assert_eq!(request_digest("key", &extend), Digest::of(released.as_bytes()));
+
+        let assignments = ["lr=0.1".to_owned(), r#"loss="huber""#.to_owned()];
+        let released = br#""key" ["lr=0.1", "loss=\"huber\""]"#;
+        assert_eq!(request_digest("key", assignments.as_slice()), Digest::of(released));
     }
 }
