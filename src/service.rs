@@ -160,16 +160,14 @@ impl Service {
         Ok(self.cluster.as_ref().ok_or(ClusterError::NotConfigured)?)
     }
 
-    /// Authorises an operation that only a cluster study has.
-    fn cluster_study<'a>(
+    /// As [`Service::open`], but first fails if no cluster is configured.
+    fn open_with_cluster(
         &self,
         operation: Operation,
-        study: &'a StudyRef,
-    ) -> Result<(&Arc<Client>, &'a str), Error> {
-        match (self.client(operation)?, study) {
-            (client, StudyRef::Cluster(name)) => Ok((client, name)),
-            _ => Err(Error::NotFound(format!("{study} is a local run, expected a cluster study"))),
-        }
+        study: &StudyRef,
+    ) -> Result<Box<dyn StudyHandle>, Error> {
+        self.client(operation)?;
+        self.open(operation, study)
     }
 
     fn runs(&self) -> Option<&Path> {

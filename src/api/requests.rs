@@ -27,6 +27,14 @@ impl StudyRef {
             Self::Cluster(name) => name.clone(),
         }
     }
+
+    /// Another study in the same folder or cluster.
+    pub(crate) fn with_name(&self, name: String) -> Self {
+        match self {
+            Self::Local(path) => Self::Local(path.with_file_name(name)),
+            Self::Cluster(_) => Self::Cluster(name),
+        }
+    }
 }
 
 /// As the user wrote it.

@@ -36,7 +36,7 @@ pub(crate) struct Description<'a> {
     facts: Facts,
     state: State,
     progress: Progress,
-    sizes: Sizes,
+    sizes: Option<Sizes>,
 }
 
 impl<'a> Description<'a> {
@@ -47,10 +47,11 @@ impl<'a> Description<'a> {
     pub(crate) fn of(recorded: &'a Recorded) -> Result<Self, Error> {
         let (facts, state) = (recorded.facts()?, State::of(recorded));
         let progress = Progress::of(recorded);
-        let folder = &recorded.folder;
-        let (blob_count, blobs) = weigh(&folder.blobs());
-        let journal = std::fs::metadata(folder.journal()).map_or(0, |file| file.len());
-        let sizes = Sizes { journal, blobs, blob_count, whole: weigh(folder.path()).1 };
+        let sizes = recorded.run_folder().map(|folder| {
+            let (blob_count, blobs) = weigh(&folder.blobs());
+            let journal = std::fs::metadata(folder.journal()).map_or(0, |file| file.len());
+            Sizes { journal, blobs, blob_count, whole: weigh(folder.path()).1 }
+        });
         Ok(Self { recorded, facts, state, progress, sizes })
     }
 
@@ -82,8 +83,8 @@ impl<'a> Description<'a> {
         let classes = study.numerics.len() + study.other_numerics.len();
         facts.extend((classes > 1).then(|| ("numerics", numerics_text(study))));
         facts.push(("time", self.time_text()));
-        if self.recorded.distant.is_none() {
-            facts.push(("size", self.size_text()));
+        if let Some(sizes) = self.sizes {
+            facts.push(("size", Self::size_text(sizes)));
         }
         let rows = facts.into_iter().map(|(name, fact)| vec![name.to_owned(), fact]);
         aligned(&rows.collect::<Vec<_>>())
@@ -190,8 +191,8 @@ impl<'a> Description<'a> {
         format!("{seconds} of running, started {began}, last {last} (UTC)")
     }
 
-    fn size_text(&self) -> String {
-        let Sizes { journal, blobs, blob_count, whole } = self.sizes;
+    fn size_text(sizes: Sizes) -> String {
+        let Sizes { journal, blobs, blob_count, whole } = sizes;
         let (journal, blobs, whole) = (bytes_text(journal), bytes_text(blobs), bytes_text(whole));
         format!("{whole}: journal {journal}, {blob_count} blobs {blobs}")
     }
@@ -202,7 +203,7 @@ impl<'a> Description<'a> {
         let manifest = &study.creation.manifest;
         let document: Json = serde_json::from_str(&study.creation.document).unwrap_or(Json::Null);
         let weights = results::weights_digest(&recorded.folder);
-        let causes = recorded.distant.iter().flat_map(|distant| &distant.info.causes);
+        let causes = recorded.causes().iter();
         let causes: Vec<String> =
             causes.map(|cause| format!("{}; {}", cause.words, cause.help)).collect();
         let why = match (&self.state, &study.phase) {
@@ -238,11 +239,11 @@ impl<'a> Description<'a> {
             },
             document,
             label: recorded.label(),
-            priority: recorded.distant.as_ref().map(|distant| distant.info.priority),
+            priority: recorded.priority(),
             began: moment::iso(self.progress.began),
             last: moment::iso(self.progress.last),
             seconds: self.progress.seconds,
-            sizes: recorded.distant.is_none().then_some(self.sizes),
+            sizes: self.sizes,
         }
     }
 }

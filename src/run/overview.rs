@@ -50,9 +50,8 @@ impl State {
 
     /// Of a run that was read.
     pub(crate) fn of(recorded: &Recorded) -> Self {
-        match (&recorded.in_use, &recorded.study.phase) {
-            (None, Phase::Running) if recorded.distant.is_some() => State::Running(String::new()),
-            (Some(process), _) => State::Running(process.clone()),
+        match (recorded.runner(), &recorded.study.phase) {
+            (Some(process), _) => State::Running(process),
             (None, Phase::Ended(_)) => State::Ended,
             (None, Phase::Paused(cause)) => State::Paused(pause_words(cause)),
             (None, Phase::Running) => State::Interrupted,

@@ -15,13 +15,14 @@ use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use wallaby_actors::cluster::api_types::{CauseInfo, StudyInfo};
 use wallaby_actors::history::entries_of;
 use wallaby_actors::journal::{JournalError, Recovery, format1, read_journal};
 use wallaby_actors::private;
 use wallaby_core::cluster::label::Label;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, Entry, Manifest};
-use wallaby_core::study::{Contradiction, Study};
+use wallaby_core::study::{Contradiction, Phase, Study};
 use wallaby_data::raw::Schema;
 use wallaby_data::{Problem, Task, Transform};
 use wallaby_programs::project::sources::Sources;
@@ -129,7 +130,13 @@ pub(crate) struct Recorded {
     /// a copy, and where the caller holds it.
     pub(crate) lock: Option<Lock>,
     /// Where the rest is, if this is a study of a cluster; `folder` then is one for the moment.
-    pub(crate) distant: Option<Distant>,
+    distant: Option<Distant>,
+}
+
+/// Keeps a study's blobs available: the lock of a run folder, or a cluster study's temporary folder.
+pub(crate) struct BlobGuard {
+    _lock: Option<Lock>,
+    _distant: Option<Distant>,
 }
 
 /// How often a journal that is being written is copied before it is left alone: a copy that a
@@ -294,6 +301,41 @@ impl Recorded {
             Some(distant) => distant.info.label.clone(),
             None => self.folder.label(),
         }
+    }
+
+    /// The folder that stores the study. `None` for a cluster study, whose `folder` is temporary.
+    pub(crate) fn run_folder(&self) -> Option<&RunFolder> {
+        self.distant.is_none().then_some(&self.folder)
+    }
+
+    /// The ID of the process that runs it; empty if a cluster does. `None` if nothing runs it.
+    pub(crate) fn runner(&self) -> Option<String> {
+        match &self.distant {
+            Some(_) => matches!(self.study.phase, Phase::Running).then(String::new),
+            None => self.in_use.clone(),
+        }
+    }
+
+    /// Its share of a cluster's slots.
+    pub(crate) fn priority(&self) -> Option<u32> {
+        self.distant.as_ref().map(|distant| distant.info.priority)
+    }
+
+    /// Why a cluster makes no progress on it.
+    pub(crate) fn causes(&self) -> &[CauseInfo] {
+        self.distant.as_ref().map_or(&[], |distant| &distant.info.causes)
+    }
+
+    /// Replaces the cluster's latest description of the study.
+    pub(crate) fn update_info(&mut self, info: StudyInfo) {
+        if let Some(distant) = &mut self.distant {
+            distant.info = info;
+        }
+    }
+
+    /// Takes what keeps the blobs in `folder` available, for a caller that outlives `self`.
+    pub(crate) fn take_blob_guard(&mut self) -> BlobGuard {
+        BlobGuard { _lock: self.lock.take(), _distant: self.distant.take() }
     }
 
     /// The best trial for scripts; a study of a cluster has its weights nowhere yet.

@@ -2,13 +2,11 @@
 //! by bit. Uses the trainers' own computation, without their actors, and writes nothing but
 //! partitions that were damaged.
 
-use crate::cluster::Distant;
 use crate::error::Error;
 use crate::format::text::class_name;
 use crate::run::code::python_host::{Purpose, PythonHost};
-use crate::run::folder::Lock;
 use crate::run::launch::workbench;
-use crate::run::recorded::Recorded;
+use crate::run::recorded::{BlobGuard, Recorded};
 use std::sync::Arc;
 use tempfile::TempDir;
 use wallaby_actors::blobs::BlobStore;
@@ -47,28 +45,26 @@ pub(crate) struct Verifier {
     study: Study,
     workbench: Arc<Workbench>,
     host: Option<PythonHost>,
-    /// Of a run that was read: its blobs are nobody else's as long as it is verified.
-    _lock: Option<Lock>,
-    /// Of a study of a cluster: its blobs are here as long as it is verified.
-    _distant: Option<Distant>,
+    _blob_guard: Option<BlobGuard>,
 }
 
 impl Verifier {
     /// Of a journal that folds to `study`.
     pub(crate) fn new(entries: Vec<Entry>, study: Study, workbench: Arc<Workbench>) -> Self {
         let host = PythonHost::of_study(&study.creation, workbench.blobs.folder());
-        Self { entries, study, workbench, host, _lock: None, _distant: None }
+        Self { entries, study, workbench, host, _blob_guard: None }
     }
 
     /// Of a run that was read.
-    pub(crate) fn of_run(recorded: Recorded, registry: &Registry) -> Result<Self, Error> {
+    pub(crate) fn of_run(mut recorded: Recorded, registry: &Registry) -> Result<Self, Error> {
         recorded.bring_data()?;
         let file = recorded.study_file(registry)?;
         let facts = recorded.facts()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
         let workbench = workbench(&recorded.study.creation, &file, &facts, blobs, registry)?;
+        let guard = recorded.take_blob_guard();
         let verifier = Self::new(recorded.entries, recorded.study, Arc::new(workbench));
-        Ok(Self { _lock: recorded.lock, _distant: recorded.distant, ..verifier })
+        Ok(Self { _blob_guard: Some(guard), ..verifier })
     }
 
     /// The trials of the run.

@@ -2,6 +2,7 @@
 
 use crate::api::requests::ExtendRequest;
 use crate::error::Error;
+use crate::run::folder::RunFolder;
 use crate::run::orders;
 use crate::run::recorded::Recorded;
 use crate::study_file::{StudyFile, seconds_of};
@@ -120,9 +121,10 @@ pub(super) fn check_extension(
 /// A study of format 1 cannot rebuild its partitions, and has no checkpoints of its finished trials.
 fn check_migrated(recorded: &Recorded, budget: &Budget, warn: impl Fn(&str)) -> Result<(), Error> {
     let creation = &recorded.study.creation;
-    let is_stored = |digest| BlobStore::exists_in(&recorded.folder.blobs(), digest);
-    if recorded.distant.is_none() && !creation.manifest.blobs().all(|blob| is_stored(&blob.digest))
-    {
+    let lacks_data = |folder: &RunFolder| {
+        !creation.manifest.blobs().all(|blob| BlobStore::exists_in(&folder.blobs(), &blob.digest))
+    };
+    if recorded.run_folder().is_some_and(lacks_data) {
         return Err(Error::Usage(format!(
             "{} lacks its partitions, and those of format 1 cannot be rebuilt: restore its blobs/, \
              or start a new run with this one as search.known",

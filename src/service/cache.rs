@@ -159,13 +159,8 @@ impl Service {
 
     /// The version of a study. Asynchronous, since every open page polls it.
     pub(crate) async fn version(&self, study: &StudyRef) -> Result<Version, Error> {
-        self.caller.authorize(Operation::FollowStudy)?;
-        Ok(match study {
-            StudyRef::Local(path) => Version::of_run(&RunFolder::at(path)),
-            StudyRef::Cluster(name) => {
-                (&self.client(Operation::FollowStudy)?.study(name).await?).into()
-            }
-        })
+        let handle = self.open(Operation::FollowStudy, study)?;
+        handle.version().await
     }
 
     /// A token that changes whenever any study or node does. What cannot be read counts as absent.

@@ -2,20 +2,16 @@
 
 use super::Service;
 use super::budget::{check_extension, expect_more, extended_budget, reread};
-use super::handle::Delivery;
+use super::handle::{Delivery, StudyHandle};
 use super::training::Runnable;
 use crate::api::requests::{ExtendRequest, LabelRequest, RetryRequest, StudyRef};
 use crate::api::responses::Ack;
 use crate::api::roles::Operation;
-use crate::cluster::block_on;
 use crate::error::Error;
 use crate::format::text::listed;
 use crate::run::code::python_host::{PythonHost, resume_advice};
-use crate::run::folder::RunFolder;
 use crate::run::recorded::Recorded;
 use std::path::Path;
-use wallaby_actors::cluster::api_types::PriorityBody;
-use wallaby_actors::cluster::operations;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::TrialId;
@@ -37,8 +33,9 @@ impl From<Ack> for Accepted {
 
 impl Service {
     pub(crate) fn pause(&self, study: &StudyRef) -> Result<Ack, Error> {
-        self.open(Operation::PauseStudy, study)?.send(Event::PauseRequested)?;
-        Ok(Ack::of(study, format!("{study} pauses; {} resumes it", resume_hint(study))))
+        let handle = self.open(Operation::PauseStudy, study)?;
+        handle.send(Event::PauseRequested)?;
+        Ok(Ack::of(study, format!("{study} pauses; {} resumes it", resume_hint(&*handle, study))))
     }
 
     pub(crate) fn cancel(&self, study: &StudyRef) -> Result<Ack, Error> {
@@ -47,8 +44,9 @@ impl Service {
     }
 
     pub(crate) fn resume(&self, study: &StudyRef) -> Result<Accepted, Error> {
-        let delivery = self.open(Operation::ResumeStudy, study)?.send(Event::ResumeRequested)?;
-        Ok(self.accept(study, delivery, format!("{study} resumes, unless it has ended")))
+        let handle = self.open(Operation::ResumeStudy, study)?;
+        let delivery = handle.send(Event::ResumeRequested)?;
+        Ok(self.accept(&*handle, study, delivery, format!("{study} resumes, unless it has ended")))
     }
 
     pub(crate) fn extend(
@@ -62,7 +60,7 @@ impl Service {
             check_extension(&recorded, &budget, |warning| self.warn(warning))?;
             drop(recorded);
             let delivery = handle.send(Event::BudgetWanted(budget).once(key))?;
-            Ok(self.accept(study, delivery, format!("{study} has its new budget")))
+            Ok(self.accept(&*handle, study, delivery, format!("{study} has its new budget")))
         })
     }
 
@@ -85,13 +83,13 @@ impl Service {
             match handle.send(Event::ConfigWanted(config).once(key))? {
                 _ if !has_room && host.is_some() => self.warn(&format!(
                     "its budget is spent: {} with more `trials` runs this trial",
-                    resume_hint(study)
+                    resume_hint(&*handle, study)
                 )),
                 _ if !has_room => self.warn(&format!(
                     "its budget is spent: `wallaby extend {study} --trials +1` runs this trial"
                 )),
                 Delivery::Applied => {}
-                _ => self.warn(&format!("{} resumes the study", resume_hint(study))),
+                _ => self.warn(&format!("{} resumes the study", resume_hint(&*handle, study))),
             }
             Ok(Ack::of(study, "the configuration is queued as the next trial".to_owned()))
         })
@@ -112,17 +110,23 @@ impl Service {
         expect_more(&recorded, &recorded.study.creation.spec.budget, true)?;
         drop(recorded);
         let message = format!("queued again: {}", listed(&trials));
-        Ok(self.accept(study, handle.send(Event::RetryWanted(trials))?, message))
+        Ok(self.accept(&*handle, study, handle.send(Event::RetryWanted(trials))?, message))
     }
 
-    fn accept(&self, study: &StudyRef, delivery: Delivery, message: String) -> Accepted {
+    fn accept(
+        &self,
+        handle: &dyn StudyHandle,
+        study: &StudyRef,
+        delivery: Delivery,
+        message: String,
+    ) -> Accepted {
         let ack = Ack::of(study, message);
         match delivery {
             Delivery::Idle(runnable) => return Accepted { ack, runnable: Some(runnable) },
             Delivery::Blocked(process) => self.warn(&format!(
                 "{study} is locked by process {process}, which does not run it: {} applies \
                  the change afterwards",
-                resume_hint(study)
+                resume_hint(handle, study)
             )),
             Delivery::Applied => {}
         }
@@ -166,18 +170,13 @@ impl Service {
     }
 
     pub(crate) fn prioritise(&self, study: &StudyRef, priority: u32) -> Result<Ack, Error> {
-        let (client, name) = self.cluster_study(Operation::PrioritiseStudy, study)?;
-        block_on(client.call(operations::set_priority(name, &PriorityBody { priority })))?;
+        self.open_with_cluster(Operation::PrioritiseStudy, study)?.set_priority(priority)?;
         Ok(Ack::of(study, format!("{study} has priority {priority}")))
     }
 }
 
-fn resume_hint(study: &StudyRef) -> String {
-    let host = match study {
-        StudyRef::Local(path) => PythonHost::of_run(&RunFolder::at(path)),
-        StudyRef::Cluster(_) => None,
-    };
-    resume_advice(host.as_ref(), Path::new(&study.to_string()))
+fn resume_hint(handle: &dyn StudyHandle, study: &StudyRef) -> String {
+    resume_advice(handle.python_host().as_ref(), Path::new(&study.to_string()))
 }
 
 /// Whether the budget allows another trial. A full population never does, which is an error.

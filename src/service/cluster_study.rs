@@ -1,20 +1,29 @@
 //! A study in a cluster.
 
 use super::cache::{Snapshot, Version};
-use super::handle::{Delivery, StudyHandle};
+use super::fetch::{Extent, Fetched, fetch};
+use super::handle::{Delivery, StudyHandle, VersionFuture};
 use super::local::LOG_POLL;
+use super::training::Runnable;
+use super::{Service, Watching};
 use crate::cluster::{Client, ClusterError, RemoteStudy, block_on};
 use crate::error::Error;
+use crate::run::code::python_host::PythonHost;
 use crate::run::recorded::Recorded;
-use crate::run::results::is_opaque;
+use crate::run::results::{final_state, is_opaque, write_best};
+use crate::run::shards::StudyShards;
+use crate::study_file::StudyFile;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use wallaby_actors::cluster::api_types::{StudyPhase, WantedPhase};
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::cluster::api_types::{PriorityBody, StudyPhase, WantedPhase};
 use wallaby_actors::cluster::operations;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
+use wallaby_train::Registry;
 use wallaby_train::exported;
 
 /// How long a deletion waits for the programs of a cancelled study to exit.
@@ -54,11 +63,34 @@ impl StudyHandle for ClusterStudy {
             snapshot.extend(entries)?;
             *cached = Some(snapshot);
         }
-        match cached.as_mut().and_then(|it| it.recorded.distant.as_mut()) {
-            Some(distant) => distant.info = info,
+        match cached {
+            Some(snapshot) => snapshot.recorded.update_info(info),
             None => *cached = Some(Snapshot::new(self.read()?, version)),
         }
         Ok(())
+    }
+
+    fn version(&self) -> VersionFuture<'_> {
+        Box::pin(async { Ok(Version::from(&self.client.study(&self.name).await?)) })
+    }
+
+    fn follow(&self) -> Result<Watching, Error> {
+        block_on(Watching::start(Arc::clone(&self.client), &self.name))
+    }
+
+    fn require_default_output(&self, value: &str) -> Result<(), Error> {
+        let why = format!("expected --out {value} for a cluster study, which has no local folder");
+        Err(Error::Usage(why))
+    }
+
+    fn fetch(
+        &self,
+        folder: &Path,
+        extent: Extent,
+        registry: &Registry,
+        warn: &dyn Fn(&str),
+    ) -> Result<Fetched, Error> {
+        block_on(fetch(&self.client, &self.name, folder, extent, registry, warn))
     }
 
     fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error> {
@@ -74,6 +106,25 @@ impl StudyHandle for ClusterStudy {
             return Ok(Some(best.state));
         }
         Ok(self.blob(best.state)?.and_then(|state| Some(Digest::of(&exported(&state).ok()?.bytes))))
+    }
+
+    fn provide_best(&self, recorded: &Recorded) -> Result<(), Error> {
+        let Some((_, best)) = recorded.study.best() else { return Ok(()) };
+        recorded.bring_best()?;
+        recorded.bring(final_state(&recorded.study).into_iter())?;
+        let blobs = BlobStore::open(&recorded.folder.blobs())?;
+        if !blobs.is_whole(&best.state)? {
+            return Ok(());
+        }
+        write_best(&recorded.folder, &recorded.study, &recorded.facts()?, best.state, &blobs)
+    }
+
+    fn find_shards(&self, service: &Service, file: &StudyFile) -> Result<StudyShards, Error> {
+        service.find_shards(file, false)
+    }
+
+    fn python_host(&self) -> Option<PythonHost> {
+        None
     }
 
     /// From all nodes: a trial may have run on several.
@@ -120,6 +171,15 @@ impl StudyHandle for ClusterStudy {
         Ok(Delivery::Applied)
     }
 
+    /// The cluster runs it, and a paused study stays paused.
+    fn claim(&self) -> Result<Option<Runnable>, Error> {
+        Ok(None)
+    }
+
+    fn restores_data_on_submit(&self) -> bool {
+        true
+    }
+
     fn retry_scope(&self) -> Option<String> {
         let secret = std::path::absolute(&self.client.config().secret_file).unwrap_or_default();
         Some(format!("{secret:?} {}", self.name))
@@ -128,6 +188,11 @@ impl StudyHandle for ClusterStudy {
     fn label(&self, change: LabelChange) -> Result<Label, Error> {
         block_on(self.client.call(operations::change_label(&self.name, &change)))?;
         Ok(block_on(self.client.study(&self.name))?.label)
+    }
+
+    fn set_priority(&self, priority: u32) -> Result<(), Error> {
+        let body = PriorityBody { priority };
+        Ok(block_on(self.client.call(operations::set_priority(&self.name, &body)))?)
     }
 
     fn delete(&self) -> Result<(), Error> {

@@ -5,6 +5,7 @@
 //! Whether the data is the same is decided here, by its contents.
 
 use super::Service;
+use super::handle::StudyHandle;
 use super::training::Runnable;
 use crate::api::requests::{ExtendRequest, StudyRef};
 use crate::api::roles::Operation;
@@ -13,7 +14,6 @@ use crate::run::code::python_host;
 use crate::run::folder::FolderError;
 use crate::run::launch::{Prepared, understand_by};
 use crate::run::same_study::match_data;
-use crate::run::shards::StudyShards;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
 use wallaby_actors::journal::JournalError;
@@ -36,7 +36,8 @@ impl Service {
         let (mut data, mut outdated) = (None, None);
         for number in 1_u64.. {
             let name = numbered(first, number);
-            let study = match self.open(Operation::BeginStudy, &name)?.read() {
+            let handle = self.open(Operation::BeginStudy, &name)?;
+            let study = match handle.read() {
                 Err(error) if has_not_started(&error) => {
                     if let Some(old) = outdated {
                         self.warn(&format!(
@@ -52,9 +53,9 @@ impl Service {
                 self.delete(&name)?;
                 return Ok(Ensured::Start(name));
             }
-            let data = data.get_or_insert_with(|| self.current_data(file, first));
+            let data = data.get_or_insert_with(|| self.current_data(file, &*handle));
             if data.as_mut().is_none_or(|data| match_data(data, &study.creation)) {
-                return self.proceed(file, name, &study);
+                return self.proceed(file, &*handle, name, &study);
             }
             outdated = Some(name);
         }
@@ -62,11 +63,8 @@ impl Service {
     }
 
     /// `None` if the study has none, or it cannot be read now.
-    fn current_data(&self, file: &StudyFile, name: &StudyRef) -> Option<Prepared> {
-        let find_shards = |file: &StudyFile| match name {
-            StudyRef::Local(_) => StudyShards::here(file),
-            StudyRef::Cluster(_) => self.find_shards(file, false),
-        };
+    fn current_data(&self, file: &StudyFile, handle: &dyn StudyHandle) -> Option<Prepared> {
+        let find_shards = |file: &StudyFile| handle.find_shards(self, file);
         let understood = (!file.data.is_absent())
             .then(|| understand_by(file.clone(), Arc::new(|_| ()), &find_shards))?;
         let prepared = understood.and_then(|it| it.prepare(&std::env::temp_dir()));
@@ -75,16 +73,20 @@ impl Service {
         prepared.map_err(unreadable).ok()
     }
 
-    fn proceed(&self, file: &StudyFile, name: StudyRef, study: &Study) -> Result<Ensured, Error> {
+    fn proceed(
+        &self,
+        file: &StudyFile,
+        handle: &dyn StudyHandle,
+        name: StudyRef,
+        study: &Study,
+    ) -> Result<Ensured, Error> {
         let larger = larger_budget(file, study);
         let goes_on = larger.is_some() || !matches!(study.phase, Phase::Ended(_));
-        let runnable = match (larger, &name) {
-            (Some(request), _) => self.extend(&name, &request)?.runnable,
-            (None, StudyRef::Local(_)) => self.resume(&name)?.runnable,
-            _ => None,
+        let runnable = match larger {
+            Some(request) => self.extend(&name, &request)?.runnable,
+            None => handle.claim()?,
         };
-        // Submitting again restores lost data.
-        if matches!(name, StudyRef::Cluster(_)) && goes_on && !file.data.is_absent() {
+        if handle.restores_data_on_submit() && goes_on && !file.data.is_absent() {
             return Ok(Ensured::Restore(name));
         }
         Ok(Ensured::Exists(name, runnable))
@@ -92,12 +94,10 @@ impl Service {
 }
 
 fn numbered(first: &StudyRef, number: u64) -> StudyRef {
-    let name = format!("{}-{number}", first.name());
-    match first {
-        _ if number == 1 => first.clone(),
-        StudyRef::Local(path) => StudyRef::Local(path.with_file_name(name)),
-        StudyRef::Cluster(_) => StudyRef::Cluster(name),
+    if number == 1 {
+        return first.clone();
     }
+    first.with_name(format!("{}-{number}", first.name()))
 }
 
 fn has_not_started(error: &Error) -> bool {

@@ -1,7 +1,7 @@
 //! Operations that copy a study elsewhere: tables, TensorBoard, MLflow, or a run folder.
 
-use super::fetch::{Extent, Fetched, fetch};
-use super::queries::needs_out;
+use super::fetch::{Extent, Fetched};
+use super::handle::StudyHandle;
 use super::{Service, Watching};
 use crate::api::requests::{ExportFormat, ExportRequest, StudyRef};
 use crate::api::responses::ExportedTable;
@@ -13,14 +13,12 @@ use crate::report::progress::Progress;
 use crate::report::ranking;
 use crate::run::folder::TENSORBOARD;
 use crate::run::recorded::{Recorded, facts_of};
-use crate::run::results::{final_state, write_best};
 use crate::system::scratch::Scratch;
 use crate::system::whole_file::write_out;
 use crate::trackers::{Mlflow, TensorBoard, mlflow_server, retell};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use wallaby_actors::blobs::BlobStore;
 use wallaby_core::study::Phase;
 
 /// A temporary file or folder, for a client to download.
@@ -56,8 +54,8 @@ impl Service {
         folder: &Path,
         extent: Extent,
     ) -> Result<Fetched, Error> {
-        let (client, name) = self.cluster_study(Operation::FetchStudy, study)?;
-        block_on(fetch(client, name, folder, extent, &self.registry, &*self.warnings))
+        let handle = self.open_with_cluster(Operation::FetchStudy, study)?;
+        handle.fetch(folder, extent, &self.registry, &*self.warnings)
     }
 
     /// Reads a cluster study in order to follow it.
@@ -79,16 +77,20 @@ impl Service {
                 "--out does not apply to MLflow, which writes no files".to_owned(),
             ));
         }
-        let followed = if follow { self.follow(study, format, out)? } else { None };
+        let followed =
+            if follow { self.follow(&*handle, &study.name(), format, out)? } else { None };
         let recorded = handle.read()?;
         let metrics = &recorded.facts()?.metrics(&recorded.study);
-        let folder = |default: &str| match out {
-            Some(folder) => Ok(folder.to_owned()),
-            None if recorded.distant.is_some() => Err(needs_out("DIR")),
-            None if default == TENSORBOARD && recorded.in_use.is_some() => Err(Error::Usage(
-                "expected --out DIR, since the run may be writing these files itself".to_owned(),
-            )),
-            None => Ok(recorded.folder.join(default)),
+        let folder = |default: &str| {
+            if let Some(folder) = out {
+                return Ok(folder.to_owned());
+            }
+            handle.require_default_output("DIR")?;
+            if default == TENSORBOARD && recorded.in_use.is_some() {
+                let why = "expected --out DIR, since the run may be writing these files itself";
+                return Err(Error::Usage(why.to_owned()));
+            }
+            Ok(recorded.folder.join(default))
         };
         let formulas = Formulas { raw: request.raw };
         let (extension, encode): (_, &Encode) = match format {
@@ -96,7 +98,9 @@ impl Service {
             ExportFormat::Json => ("json", &|_, sheet| Ok(sheet.to_json().into_bytes())),
             ExportFormat::Parquet => ("parquet", &|name, sheet| sheet.to_parquet(name)),
             ExportFormat::Mlflow => {
-                return self.log_to_mlflow(study, &recorded, followed).map(Exported::Tracker);
+                return self
+                    .log_to_mlflow(&*handle, study, &recorded, followed)
+                    .map(Exported::Tracker);
             }
             ExportFormat::Tensorboard => {
                 let folder = folder(TENSORBOARD)?;
@@ -127,15 +131,13 @@ impl Service {
     /// Feeds a tracker until the study ends. MLflow is returned, since it still needs the best model.
     fn follow(
         &self,
-        study: &StudyRef,
+        handle: &dyn StudyHandle,
+        name: &str,
         format: ExportFormat,
         out: Option<&Path>,
     ) -> Result<Option<Mlflow>, Error> {
         let expected = |what: &str| Error::Usage(format!("--follow: expected {what}"));
-        let StudyRef::Cluster(name) = study else {
-            return Err(expected("a cluster study; `wallaby run` feeds these trackers itself"));
-        };
-        let mut watching = block_on(self.watch(name))?;
+        let mut watching = handle.follow()?;
         let (study, entries, mut mlflow) = (watching.study(), watching.entries(), None);
         let mut listener: Box<dyn Progress> = match format {
             ExportFormat::Tensorboard => {
@@ -157,6 +159,7 @@ impl Service {
 
     fn log_to_mlflow(
         &self,
+        handle: &dyn StudyHandle,
         study: &StudyRef,
         recorded: &Recorded,
         followed: Option<Mlflow>,
@@ -170,7 +173,7 @@ impl Service {
                 mlflow
             }
         };
-        download_best(recorded)?;
+        handle.provide_best(recorded)?;
         let last = recorded.entries.last().map_or(0, |entry| entry.at.0);
         let warnings = mlflow.finish(&recorded.study, &recorded.folder, last, Duration::MAX);
         warnings.map_err(Error::Untold)?.iter().for_each(|warning| self.warn(warning));
@@ -184,17 +187,4 @@ type Encode = dyn Fn(&str, &Sheet) -> Result<Vec<u8>, String>;
 fn server() -> Result<String, Error> {
     let why = "no MLflow server is configured, expected its URL in MLFLOW_TRACKING_URI";
     mlflow_server().ok_or_else(|| Error::Usage(why.to_owned()))
-}
-
-/// Gives a cluster study the `best/` folder of a local run, if its best model is still stored.
-fn download_best(recorded: &Recorded) -> Result<(), Error> {
-    let best = recorded.study.best().filter(|_| recorded.distant.is_some());
-    let Some((_, best)) = best else { return Ok(()) };
-    recorded.bring_best()?;
-    recorded.bring(final_state(&recorded.study).into_iter())?;
-    let blobs = BlobStore::open(&recorded.folder.blobs())?;
-    if !blobs.is_whole(&best.state)? {
-        return Ok(());
-    }
-    write_best(&recorded.folder, &recorded.study, &recorded.facts()?, best.state, &blobs)
 }

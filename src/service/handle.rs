@@ -1,13 +1,21 @@
 //! The one interface to a study, wherever it lives. `python/tests/test_service.py` runs one
 //! conformance suite against both implementations.
 
-use super::cache::Snapshot;
+use super::cache::{Snapshot, Version};
+use super::fetch::{Extent, Fetched};
 use super::training::Runnable;
+use super::{Service, Watching};
 use crate::error::Error;
+use crate::run::code::python_host::PythonHost;
 use crate::run::recorded::Recorded;
+use crate::run::shards::StudyShards;
+use crate::study_file::StudyFile;
+use std::path::Path;
+use std::pin::Pin;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
+use wallaby_train::Registry;
 
 pub(super) enum Delivery {
     /// The change is in the journal.
@@ -18,7 +26,10 @@ pub(super) enum Delivery {
     Blocked(String),
 }
 
-pub(super) trait StudyHandle {
+pub(super) type VersionFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<Version, Error>> + Send + 'a>>;
+
+pub(super) trait StudyHandle: Send + Sync {
     /// All records so far. Does not keep the study from running.
     fn read(&self) -> Result<Recorded, Error>;
 
@@ -28,11 +39,38 @@ pub(super) trait StudyHandle {
     /// Brings a snapshot up to date, reading only new records where it can.
     fn refresh(&self, snapshot: &mut Option<Snapshot>) -> Result<(), Error>;
 
+    /// A cheap token that changes whenever the study does. Asynchronous, since every open page polls it.
+    fn version(&self) -> VersionFuture<'_>;
+
+    /// Reads the study in order to feed a tracker with its records as they arrive.
+    fn follow(&self) -> Result<Watching, Error>;
+
+    /// Fails if output has no default location. `value` is the placeholder of `--out` in the error.
+    fn require_default_output(&self, value: &str) -> Result<(), Error>;
+
+    /// Copies the study into a new run folder.
+    fn fetch(
+        &self,
+        folder: &Path,
+        extent: Extent,
+        registry: &Registry,
+        warn: &dyn Fn(&str),
+    ) -> Result<Fetched, Error>;
+
     /// A stored blob; `None` if it is gone or corrupt.
     fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error>;
 
     /// The hash of the best trial's exported weights, if they are available.
     fn best_weights(&self, recorded: &Recorded) -> Result<Option<Digest>, Error>;
+
+    /// Makes sure that `recorded.folder` has `best/`, if the best model is still stored.
+    fn provide_best(&self, recorded: &Recorded) -> Result<(), Error>;
+
+    /// Finds the shards of `file` where this study's trials would read them.
+    fn find_shards(&self, service: &Service, file: &StudyFile) -> Result<StudyShards, Error>;
+
+    /// The Python process that must run the study, if the `wallaby` command cannot.
+    fn python_host(&self) -> Option<PythonHost>;
 
     /// Passes a trial's output to `out`; with `follow`, until the study ends. False if it has none.
     fn log(&self, trial: u32, follow: bool, out: &mut dyn FnMut(&str)) -> Result<bool, Error>;
@@ -40,10 +78,18 @@ pub(super) trait StudyHandle {
     /// Applies a user's change. One that would count twice if repeated carries an idempotency key.
     fn send(&self, event: Event) -> Result<Delivery, Error>;
 
+    /// Locks the study so that the caller can run it. `None` if something else runs it.
+    fn claim(&self) -> Result<Option<Runnable>, Error>;
+
+    /// Whether data that the study has lost is restored by submitting it again, not by resuming it.
+    fn restores_data_on_submit(&self) -> bool;
+
     /// Identifies the study across processes, if [`StudyHandle::send`] can have an unknown outcome.
     fn retry_scope(&self) -> Option<String>;
 
     fn label(&self, change: LabelChange) -> Result<Label, Error>;
+
+    fn set_priority(&self, priority: u32) -> Result<(), Error>;
 
     /// Fails while the study is running.
     fn delete(&self) -> Result<(), Error>;

@@ -1,8 +1,10 @@
 //! A study in a run folder, which another process may be running.
 
 use super::cache::{Snapshot, Version};
-use super::handle::{Delivery, StudyHandle};
+use super::fetch::{self, Fetched};
+use super::handle::{Delivery, StudyHandle, VersionFuture};
 use super::training::Runnable;
+use super::{Service, Watching};
 use crate::error::Error;
 use crate::run::clean::{Extent, Plan, Stays};
 use crate::run::code::python_host::{Purpose, PythonHost};
@@ -10,13 +12,17 @@ use crate::run::folder::{LOGS, RunFolder};
 use crate::run::orders::{self, Given};
 use crate::run::recorded::{Recorded, report_recovery};
 use crate::run::results::weights_digest;
+use crate::run::shards::StudyShards;
+use crate::study_file::StudyFile;
 use std::fs::File;
 use std::io::Read;
+use std::path::Path;
 use std::time::Duration;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
+use wallaby_train::Registry;
 
 pub(super) const LOG_POLL: Duration = Duration::from_millis(250);
 
@@ -39,11 +45,16 @@ impl LocalStudy {
         if !needs_code {
             return None;
         }
-        PythonHost::of_run(&self.0).filter(|host| !host.is_attached())
+        self.python_host().filter(|host| !host.is_attached())
     }
 
     fn needs_host(&self, host: &PythonHost) -> Error {
         host.error(&self.0.path().to_string_lossy(), Purpose::RunTrials)
+    }
+
+    fn not_in_cluster(&self) -> Error {
+        let path = self.0.path().display();
+        Error::NotFound(format!("{path} is a local run, expected a cluster study"))
     }
 }
 
@@ -71,6 +82,29 @@ impl StudyHandle for LocalStudy {
         Ok(())
     }
 
+    fn version(&self) -> VersionFuture<'_> {
+        Box::pin(async { Ok(Version::of_run(&self.0)) })
+    }
+
+    fn follow(&self) -> Result<Watching, Error> {
+        let why = "--follow: expected a cluster study; `wallaby run` feeds these trackers itself";
+        Err(Error::Usage(why.to_owned()))
+    }
+
+    fn require_default_output(&self, _: &str) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn fetch(
+        &self,
+        _: &Path,
+        _: fetch::Extent,
+        _: &Registry,
+        _: &dyn Fn(&str),
+    ) -> Result<Fetched, Error> {
+        Err(self.not_in_cluster())
+    }
+
     fn blob(&self, digest: Digest) -> Result<Option<Vec<u8>>, Error> {
         Ok(BlobStore::look(&self.0.blobs()).get(&digest).ok())
     }
@@ -78,6 +112,19 @@ impl StudyHandle for LocalStudy {
     fn best_weights(&self, recorded: &Recorded) -> Result<Option<Digest>, Error> {
         // While it runs, the file is that of its last pause.
         Ok(recorded.in_use.is_none().then(|| weights_digest(&self.0)).flatten())
+    }
+
+    /// The process that runs the study writes it.
+    fn provide_best(&self, _: &Recorded) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn find_shards(&self, _: &Service, file: &StudyFile) -> Result<StudyShards, Error> {
+        StudyShards::here(file)
+    }
+
+    fn python_host(&self) -> Option<PythonHost> {
+        PythonHost::of_run(&self.0)
     }
 
     fn log(&self, trial: u32, follow: bool, out: &mut dyn FnMut(&str)) -> Result<bool, Error> {
@@ -131,6 +178,17 @@ impl StudyHandle for LocalStudy {
         }
     }
 
+    fn claim(&self) -> Result<Option<Runnable>, Error> {
+        match self.send(Event::ResumeRequested)? {
+            Delivery::Idle(runnable) => Ok(Some(runnable)),
+            Delivery::Applied | Delivery::Blocked(_) => Ok(None),
+        }
+    }
+
+    fn restores_data_on_submit(&self) -> bool {
+        false
+    }
+
     fn retry_scope(&self) -> Option<String> {
         None
     }
@@ -138,6 +196,10 @@ impl StudyHandle for LocalStudy {
     fn label(&self, change: LabelChange) -> Result<Label, Error> {
         self.0.require()?;
         Ok(self.0.change_label(change)?)
+    }
+
+    fn set_priority(&self, _: u32) -> Result<(), Error> {
+        Err(self.not_in_cluster())
     }
 
     fn delete(&self) -> Result<(), Error> {

@@ -170,10 +170,11 @@ impl Service {
     /// Writes the HTML report, by default into the run folder, and returns its path.
     pub(crate) fn report(&self, study: &StudyRef, out: Option<&Path>) -> Result<PathBuf, Error> {
         let handle = self.open(Operation::ShowFigures, study)?;
-        let recorded = match (out, study) {
-            (Some(_), _) => handle.read()?,
-            (None, StudyRef::Local(_)) => handle.acquire()?,
-            (None, StudyRef::Cluster(_)) => return Err(needs_out("FILE")),
+        let recorded = if out.is_some() {
+            handle.read()?
+        } else {
+            handle.require_default_output("FILE")?;
+            handle.acquire()?
         };
         let past = html::Past::of(&recorded.entries);
         let page = html::html(&recorded.study, &past, &recorded.facts()?, recorded.label());
@@ -199,10 +200,6 @@ impl Service {
             ))),
         }
     }
-}
-
-pub(super) fn needs_out(value: &str) -> Error {
-    Error::Usage(format!("expected --out {value} for a cluster study, which has no local folder"))
 }
 
 fn window(text: &str) -> Result<(u64, u64), Error> {
