@@ -11,7 +11,7 @@ use summary::Summary;
 use tracing::Level;
 use wallaby_core::cluster::node::{NodeCommand, NodeEvent};
 use wallaby_core::cluster::{ClusterEvent, LeaderCommand, Life, News, Presence};
-use wallaby_core::ids::{NodeId, Term};
+use wallaby_core::ids::{Digest, NodeId, Term};
 
 /// The log of one actor. While debug level is off, each method returns after checking that.
 pub(crate) struct DebugLog {
@@ -25,6 +25,11 @@ pub(crate) struct DebugLog {
 
 fn is_enabled() -> bool {
     tracing::enabled!(Level::DEBUG)
+}
+
+/// Enough of a digest to search for it.
+fn abbreviated(digest: Digest) -> String {
+    digest.to_string()[..12].to_owned()
 }
 
 impl DebugLog {
@@ -125,7 +130,7 @@ impl DebugLog {
                     partition = summary.partition.map(|partition| partition.0),
                     slot = summary.slot.map(|slot| slot.index),
                     fence = summary.fence.as_deref().map(tracing::field::display),
-                    blob = summary.blob.map(tracing::field::display),
+                    blob = summary.blob.map(|blob| tracing::field::display(abbreviated(blob))),
                     ticket = summary.ticket.map(|ticket| ticket.0),
                     detail = summary.detail,
                     "{} {direction} {}",

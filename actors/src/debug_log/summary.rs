@@ -87,7 +87,9 @@ impl Summary {
             | ClusterEvent::Labelled { study, .. }
             | ClusterEvent::Told { study, .. }
             | ClusterEvent::Removed(study) => summary.study(*study),
-            ClusterEvent::Arrived { blob, .. } => summary.blob(*blob),
+            ClusterEvent::Arrived { node, blob, .. } => {
+                summary.blob(*blob).detail(format_args!("on id {}", node.0))
+            }
             ClusterEvent::MembersOrdered(order) => summary.detail(format_args!("{order:?}")),
             ClusterEvent::Voting(voters) => summary.detail(format_args!("{voters:?}")),
             ClusterEvent::Happened(happening, _) => Self::of_happening(happening),
