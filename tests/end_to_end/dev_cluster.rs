@@ -81,6 +81,7 @@ impl<'a> Dev<'a> {
 }
 
 impl Drop for Dev<'_> {
+    #[allow(clippy::print_stderr, reason = "a failing test prints the logs")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             for entry in std::fs::read_dir(self.sandbox.path("c")).into_iter().flatten().flatten() {
