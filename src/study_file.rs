@@ -61,6 +61,7 @@ use wallaby_core::program::{Dynamic, KEEP};
 use wallaby_core::seed::Seed;
 use wallaby_core::spec::Scheduling;
 use wallaby_core::spec::{Budget, PolicyKind, Ranking, Search, Spec};
+use wallaby_core::workload::Workload;
 use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
 use wallaby_train::DeviceKind;
@@ -163,7 +164,14 @@ impl StudyFile {
 
     /// The device that a cluster's nodes need: only one that the file names, and only for built-in models.
     pub(crate) fn required_device(&self) -> Option<DeviceKind> {
-        self.run.device.filter(|_| self.stated.contains("run.device") && self.program.is_none())
+        self.run
+            .device
+            .filter(|_| self.stated.contains("run.device") && !self.workload().is_user_code())
+    }
+
+    /// What its trials run.
+    pub(crate) fn workload(&self) -> Workload {
+        Workload::of(&self.models, self.program.as_ref().map(|program| &program.spec))
     }
 
     /// Whether its function defines the search space.

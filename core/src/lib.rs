@@ -7,6 +7,7 @@
 pub mod cluster;
 pub mod constraint;
 mod deadlines;
+mod deprecated;
 pub mod encoding;
 pub mod engine;
 pub mod hop;
@@ -34,3 +35,4 @@ pub mod trial;
 pub mod trouble;
 pub mod unit;
 pub mod value;
+pub mod workload;

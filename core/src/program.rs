@@ -9,6 +9,9 @@ use crate::value::{Config, Value};
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 
+/// The setting for a program's working directory.
+pub const FOLDER: &str = "folder";
+
 /// Default time between SIGTERM and SIGKILL, in seconds.
 pub const GRACE_SECONDS: u32 = 10;
 

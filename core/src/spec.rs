@@ -135,11 +135,6 @@ impl Spec {
         budget.into_iter().chain(grid).min().unwrap_or(0)
     }
 
-    /// See [`ProgramSpec::keeps_slots`].
-    pub fn keeps_slots(&self) -> bool {
-        self.program.as_ref().is_some_and(|program| program.keeps_slots)
-    }
-
     /// Set if its function defines the search space.
     pub fn dynamic(&self) -> Option<&Dynamic> {
         self.program.as_ref()?.dynamic.as_ref()
@@ -152,7 +147,8 @@ impl Spec {
 
     /// Whether it runs on nodes of every numerics class. Users' programs bring their own numerics.
     pub fn runs_in_any_class(&self) -> bool {
-        self.program.is_some() || self.scheduling.as_ref().is_some_and(|it| it.mixed_numerics)
+        self.workload().is_scheduled_as_program()
+            || self.scheduling.as_ref().is_some_and(|it| it.mixed_numerics)
     }
 
     /// The kind of device that its nodes must have, if any.

@@ -223,13 +223,13 @@ impl Study {
 
     /// What a class or function is told before a trial's next unit.
     pub fn history(&self, trial: &Trial) -> Option<History> {
-        if self.creation.spec.program.is_none() || !trial.visited.is_empty() {
+        if !self.creation.spec.workload().is_scheduled_as_program() || !trial.visited.is_empty() {
             return None;
         }
         let donor = trial.from.filter(|_| trial.results.is_empty()).and_then(|it| self.trial(it.0));
         let mut results = donor.unwrap_or(trial).results.iter().rev();
         let previous = results.find(|result| result.epoch.0 + 1 == trial.epoch.0);
-        let previous = previous.filter(|_| !self.creation.spec.keeps_slots());
+        let previous = previous.filter(|_| !self.creation.spec.workload().keeps_slots());
         let history = History {
             metrics: previous.map(|result| result.metrics.clone()),
             donor: donor.map(|donor| donor.config.clone()),
@@ -495,7 +495,7 @@ impl Study {
             self.standings.resize_with(epochs, Standings::default);
             self.standings[epoch.0 as usize - 1].add(standing, objective.direction);
         }
-        self.health.succeeded(commit.slot.node, commit.unit, spec.keeps_slots());
+        self.health.succeeded(commit.slot.node, commit.unit, spec.workload().keeps_slots());
         self.other_numerics.extend(commit.numerics);
         self.fails_always &= !self.health.has_result();
         self.commits += 1;

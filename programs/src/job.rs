@@ -9,13 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use wallaby_core::ids::Digest;
 use wallaby_core::models::FAMILY;
-use wallaby_core::program::{GRACE_SECONDS, History, ProgramSpec};
+use wallaby_core::program::{FOLDER, GRACE_SECONDS, History, ProgramSpec};
 use wallaby_core::resources::Request;
 use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
-
-/// The setting for a program's working directory.
-pub const FOLDER: &str = "folder";
 
 /// The setting that says whether a restarted program continues from its files.
 pub const RESUMES: &str = "resumes";

@@ -23,10 +23,11 @@ pub mod template;
 pub mod trial;
 pub mod worker;
 
-pub use job::{Checkpoints, FOLDER, Hosting, Job, NESTED, RESUMES};
+pub use job::{Checkpoints, Hosting, Job, NESTED, RESUMES};
 pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of_json};
 pub use machine::Machine;
 pub use place::is_inside;
+pub use wallaby_core::program::FOLDER;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -221,7 +221,7 @@ fn resolve(key: &str, address: &str) -> Result<SocketAddr, Error> {
 fn bench_maker(site: Site, registry: Registry, programs: Option<Programs>) -> Arc<MakeBench> {
     // Missing data comes from other nodes, never from the paths in the study.
     Arc::new(move |creation, blobs, others| {
-        let made = if creation.spec.models.families().any(|name| registry.is_program(name)) {
+        let made = if creation.spec.workload().is_user_code() {
             programs.as_ref().ok_or(NO_PROGRAMS)?.workbench(
                 site.clone(),
                 creation,

@@ -123,7 +123,8 @@ fn of_program(understood: &Understood) -> String {
         _ => {}
     }
     let setting = |name: &str| understood.spec.models.0.iter().find_map(|model| model.get(name));
-    let program = ["command", "function"].into_iter().find_map(setting);
+    let program =
+        understood.spec.workload().program_kind().and_then(|kind| setting(kind.setting()));
     let [program, folder] = [program, setting(FOLDER)].map(|it| it.and_then(Value::as_text));
     let (sources, folder) = (sources_of(&understood.file), folder.unwrap_or_default());
     let place = match understood.archive {

@@ -141,7 +141,7 @@ fn misread_placeholder(understood: &Understood) -> Option<String> {
 fn single_epoch(understood: &Understood) -> Option<String> {
     let spec = &understood.spec;
     let wants_best = understood.file.objective.epoch == Some(None);
-    (wants_best && spec.keeps_slots() && spec.budget.epochs == 1).then(|| {
+    (wants_best && spec.workload().keeps_slots() && spec.budget.epochs == 1).then(|| {
         "objective.epoch = \"best\" has no effect with one epoch, where the last value counts; set \
          budget.epochs to the number of reports"
             .to_owned()

@@ -12,6 +12,7 @@ use wallaby_core::record::Creation;
 use wallaby_core::study::Study;
 use wallaby_core::unit::{Failure, Metrics};
 use wallaby_core::value::Config;
+use wallaby_core::workload::ProgramKind;
 use wallaby_data::Partition;
 use wallaby_train::scoring::{of_predictions, standard_error};
 use wallaby_train::{Hosting, UnitError, averaged};
@@ -67,10 +68,8 @@ impl BestModel<'_> {
 
     fn hosting(&self) -> Hosting {
         let mut hosting = self.bench.hosting.clone();
-        let project = hosting
-            .project
-            .as_ref()
-            .filter(|_| self.model(self.members[0]).1.contains_key("class"));
+        let kind = self.study.creation.spec.workload().program_kind();
+        let project = hosting.project.as_ref().filter(|_| kind == Some(ProgramKind::Class));
         if let Some(originals) = project.and_then(|it| it.originals()) {
             crate::system::stderr::report(
                 "the code has changed since the study started: using the run's copy of it",
@@ -117,7 +116,7 @@ impl BestModel<'_> {
     fn standard_error(&self) -> Result<Option<f64>, Error> {
         let (Creation { spec, manifest, .. }, problem) =
             (&self.study.creation, &self.bench.problem);
-        if spec.program.is_some() || spec.objective.metric == "accuracy" {
+        if spec.workload().is_scheduled_as_program() || spec.objective.metric == "accuracy" {
             return Ok(None);
         }
         let input = Input::Stored(manifest.validation);

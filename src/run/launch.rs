@@ -79,15 +79,11 @@ pub(crate) struct Prepared {
 const STANDARD_INPUT: &str = "-";
 
 /// Restricts an untrusted study to built-in models and the files in `uploads`.
-pub(crate) fn confine(
-    file: &mut StudyFile,
-    uploads: PathBuf,
-    registry: &Registry,
-) -> Result<(), Error> {
+pub(crate) fn confine(file: &mut StudyFile, uploads: PathBuf) -> Result<(), Error> {
     if let Some(run) = file.known.first() {
         refuse_own(&format!("search.known = {run:?}: not available here"))?;
     }
-    if let Some(program) = program_of(file, registry) {
+    if let Some(program) = program_of(file) {
         refuse_own(&format!("model.{program}: expected a built-in model family here"))?;
     }
     file.data.confine(Some(uploads));
@@ -100,9 +96,9 @@ fn refuse_own(what: &str) -> Result<(), Error> {
     Err(Error::Unfit(format!("{what}: {help}")))
 }
 
-/// The kind of a model that is a program of the user.
-fn program_of<'a>(file: &'a StudyFile, registry: &Registry) -> Option<&'a str> {
-    file.models.families().find(|name| registry.is_program(name))
+/// The name of the model's family, if that is user code.
+fn program_of(file: &StudyFile) -> Option<&str> {
+    file.models.families().next().filter(|_| file.workload().is_user_code())
 }
 
 fn refuse_other_files(data: &DataSpec, uploads: &Path) -> Result<(), Error> {
@@ -353,8 +349,7 @@ impl Understood {
                 (Vec::new(), other.0)
             }
         };
-        facts.epochs =
-            (spec.program.is_some() && !spec.keeps_slots()).then_some(spec.budget.epochs);
+        facts.epochs = spec.workload().uses_workers().then_some(spec.budget.epochs);
         let archive =
             archive.map(|bytes| part_file(folder.join("code.tar"), &bytes)).transpose()?;
         match archive {

@@ -27,7 +27,6 @@ use wallaby_data::raw::Schema;
 use wallaby_data::{Problem, Task, Transform};
 use wallaby_programs::project::sources::Sources;
 use wallaby_train::Registry;
-use wallaby_train::program::FOLDER;
 
 /// What the manifest keeps about the data, opaque to core.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -101,8 +100,7 @@ impl Facts {
     /// The names of the metrics that its models are validated by; those of a program are the ones that the
     /// study asks for, and what else it has reported.
     pub(crate) fn metrics<'a>(&self, study: &'a Study) -> Vec<&'a str> {
-        let models = &study.creation.spec.models.0;
-        if !models.iter().any(|model| model.contains_key(FOLDER)) {
+        if !study.creation.spec.workload().is_user_code() {
             return self.problem.metrics();
         }
         let asked = study.creation.spec.objectives().map(|objective| &objective.metric);

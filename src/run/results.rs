@@ -35,7 +35,7 @@ pub(crate) const CODE: &str = "best/code";
 
 /// Whether a study's checkpoints are files of a class or worker, which are exported as they are.
 pub(crate) fn is_opaque(study: &Study) -> bool {
-    study.creation.spec.program.is_some() && !study.creation.spec.keeps_slots()
+    study.creation.spec.workload().uses_workers()
 }
 
 /// Writes `best/` from the state of the best epoch, which was verified.
@@ -89,7 +89,10 @@ pub(crate) fn write_best(
 
 /// The last checkpoint of the best trial, if that is a command or function.
 pub(crate) fn final_state(study: &Study) -> Option<Digest> {
-    study.trial(study.best()?.0)?.last_state.filter(|_| study.creation.spec.keeps_slots())
+    study
+        .trial(study.best()?.0)?
+        .last_state
+        .filter(|_| study.creation.spec.workload().keeps_slots())
 }
 
 /// The blobs besides the best checkpoint that cannot be rebuilt: top trials' files, and the code.
@@ -140,7 +143,7 @@ pub(crate) fn attributes(trial: &Trial) -> impl Iterator<Item = (&String, Json)>
 pub(crate) fn selection(study: &Study, folder: Option<&RunFolder>) -> Option<Selection> {
     let (creation, (_, best)) = (&study.creation, study.best()?);
     let candidates: usize = study.trials.iter().map(|trial| trial.results.len()).sum();
-    if creation.spec.program.is_some() || candidates < 2 {
+    if creation.spec.workload().is_scheduled_as_program() || candidates < 2 {
         return None;
     }
     let folds = facts_of(creation).ok().and_then(|facts| facts.problem.folds);

@@ -17,7 +17,7 @@ pub(super) fn check_nodes(
         |it: &&NodeInfo| it.slots > 0 && !matches!(it.state, NodeState::Left | NodeState::Draining);
     let mut workers: Vec<&NodeInfo> = nodes.iter().filter(is_worker).collect();
     let mut device = file.required_device();
-    if file.program.is_some() {
+    if file.workload().is_user_code() {
         return Ok(None);
     }
     if workers.is_empty() {

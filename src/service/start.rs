@@ -38,7 +38,7 @@ impl Service {
         find_shards: &dyn Fn(&StudyFile) -> Result<StudyShards, Error>,
     ) -> Result<Understood, Error> {
         if let Some(uploads) = self.caller.confinement() {
-            confine(&mut file, uploads, &self.registry)?;
+            confine(&mut file, uploads)?;
         }
         python_host::require_for_file(&file)?;
         let understood = match data_of {

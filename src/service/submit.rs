@@ -66,7 +66,7 @@ impl Service {
         let stored = block_on(client.records(&name, 0, Duration::ZERO)).unwrap_or_default();
         let is_population = matches!(file.search.policy, PolicyKind::Population { .. });
         let is_new_kind =
-            file.program.as_ref().is_some_and(|it| is_population || !it.spec.keeps_slots);
+            file.workload().uses_workers() || is_population && file.workload().is_user_code();
         if is_new_kind && stored.is_empty() {
             require_protocol(client, "a class, a worker or a population of functions", 3)?;
         }

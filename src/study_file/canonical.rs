@@ -207,8 +207,12 @@ impl<'a> Study<'a> {
         let seconds = |seconds: u64| format!("{seconds}s");
         let program = file.program.as_ref();
         let [resources, code] = program.map(|it| it.canonical()).unwrap_or_default();
-        let mut search =
-            Search::of(&file.search, &file.known, file.budget.epochs, program.is_some());
+        let mut search = Search::of(
+            &file.search,
+            &file.known,
+            file.budget.epochs,
+            file.workload().is_user_code(),
+        );
         if let Some(dynamic) = program.and_then(|it| it.spec.dynamic.as_ref()) {
             search.space = Space::Dynamic(DYNAMIC);
             search.sampler =

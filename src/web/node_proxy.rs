@@ -14,7 +14,6 @@ use axum::routing::any;
 use axum::{Extension, Router};
 use wallaby_core::encoding::decode;
 use wallaby_core::record::Creation;
-use wallaby_train::program::FOLDER;
 
 pub(super) fn router() -> Router<Site> {
     Router::new().route("/v1/{*path}", any(proxy))
@@ -37,7 +36,7 @@ async fn proxy(
         let invalid = |error: String| Error::Usage(format!("invalid study: {error}"));
         let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|it| invalid(it.to_string()))?;
         let creation: Creation = decode(&body).map_err(|it| invalid(it.to_string()))?;
-        if creation.spec.models.0.iter().any(|model| model.contains_key(FOLDER)) {
+        if creation.spec.may_run_user_code() {
             let why = "these nodes do not run user code under separate accounts";
             return Err(Error::Forbidden(format!("{why}: {denied}")).into());
         }

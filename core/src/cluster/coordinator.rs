@@ -393,7 +393,7 @@ impl Coordinator {
     /// elsewhere. Such a unit can take hours.
     fn is_obsolete(&self, id: StudyId, attempt: &Try) -> bool {
         self.studies.get(id).map(LedStudy::study).is_none_or(|study| {
-            study.creation.spec.keeps_slots()
+            study.creation.spec.workload().keeps_slots()
                 && study.trial(attempt.unit.trial).is_some_and(|it| it.end.is_some())
         })
     }

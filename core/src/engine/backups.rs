@@ -53,7 +53,7 @@ impl Engine {
         let spec = &self.study.creation.spec;
         let may_race = |it: &&Assignment| {
             // A program's validation only reads what its epoch has reported.
-            let is_trivial = spec.keeps_slots() && it.kind == Kind::Validation;
+            let is_trivial = spec.workload().keeps_slots() && it.kind == Kind::Validation;
             let has_backup = self.running.backup_of(it.attempt.unit.trial).is_some();
             spec.speculates()
                 && self.view.len() > 1
@@ -152,7 +152,7 @@ impl Engine {
 
     fn replays(&self, attempt: &Try) -> bool {
         let trial = self.study.trial(attempt.unit.trial);
-        self.study.creation.spec.keeps_slots()
+        self.study.creation.spec.workload().keeps_slots()
             && attempt.input.is_some()
             && trial.is_some_and(|trial| !trial.resumable)
     }

@@ -111,7 +111,7 @@ impl Engine {
             return;
         }
         self.start_confirmations();
-        let keeps_slots = self.study.creation.spec.keeps_slots();
+        let keeps_slots = self.study.creation.spec.workload().keeps_slots();
         // A hopping unit is a small part of its trial, which falls behind while it waits. A program's
         // backup may repeat the whole trial, so it only gets a slot that nothing else wants.
         if !keeps_slots {
@@ -140,7 +140,7 @@ impl Engine {
     pub(super) fn launch(&mut self, planned: hop::Assignment, kind: Kind) {
         let kind = match planned.step {
             Step::Validate => Kind::Validation,
-            Step::Train(_) if self.study.creation.spec.keeps_slots() => kind,
+            Step::Train(_) if self.study.creation.spec.workload().keeps_slots() => kind,
             Step::Train(_) if self.costs.is_warm(planned.slot) => Kind::Training,
             Step::Train(_) => Kind::Cold,
         };

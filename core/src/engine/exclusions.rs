@@ -156,6 +156,6 @@ impl Engine {
             // Later proposals wait for its result.
             trials = trials.min(limit as usize);
         }
-        trials as f64 <= throughput * if spec.keeps_slots() { slowness } else { 1.0 }
+        trials as f64 <= throughput * if spec.workload().keeps_slots() { slowness } else { 1.0 }
     }
 }

@@ -30,7 +30,7 @@ impl Engine {
     pub(super) fn keep_loaded(&mut self, id: TrialId, slot: SlotId) {
         let spec = &self.study.creation.spec;
         let trial = self.study.trial(id).filter(|trial| trial.end.is_none());
-        let Some(trial) = trial.filter(|_| spec.program.is_some() && !spec.keeps_slots()) else {
+        let Some(trial) = trial.filter(|_| spec.workload().uses_workers()) else {
             return;
         };
         let stays = self.study.open_steps(trial).iter().any(|it| self.view.serves(slot.node, *it));

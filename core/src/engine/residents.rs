@@ -29,7 +29,8 @@ pub(super) struct Residents {
 
 impl Residents {
     pub(super) fn new(study: &Study, now: Moment) -> Self {
-        let may_exist = study.creation.spec.keeps_slots() && study.active().next().is_some();
+        let may_exist =
+            study.creation.spec.workload().keeps_slots() && study.active().next().is_some();
         Self { awaited_until: may_exist.then_some(Moment(now.0 + AWAIT_MILLIS)), ..Self::default() }
     }
 

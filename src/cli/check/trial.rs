@@ -45,7 +45,7 @@ pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Err
         return Err(Error::CheckFailed(format!("{TRIAL} failed: {failure}")));
     }
     study.warnings.keys().for_each(|warning| report(&format!("warning: {warning}")));
-    if creation.spec.keeps_slots() && creation.spec.budget.epochs == 1 {
+    if creation.spec.workload().keeps_slots() && creation.spec.budget.epochs == 1 {
         show("budget.epochs is 1, so the last value counts\n");
     }
     show(&match study.best() {

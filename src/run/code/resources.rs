@@ -12,7 +12,7 @@ use wallaby_programs::gpus::Gpus;
 /// This machine, for a study that runs a program.
 pub(crate) fn local_machine(file: &StudyFile) -> Option<Arc<Machine>> {
     let memory = || file.run.memory.unwrap_or_else(granted);
-    file.program.as_ref().map(|_| Machine::new(Gpus::discover(), memory(), file.run.slots))
+    file.workload().is_user_code().then(|| Machine::new(Gpus::discover(), memory(), file.run.slots))
 }
 
 /// The slots of a local run: one per core or per GPU share, and never more than fit.

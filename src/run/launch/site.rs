@@ -61,6 +61,11 @@ impl Site {
         for model in &spec.models.0 {
             registry.of(model).map_err(|error| Error::Usage(error.to_string()))?;
         }
+        // A trial may name any family, and only a study of user code is hosted safely.
+        let families = match spec.workload().is_user_code() {
+            true => registry.clone(),
+            false => registry.clone().without_programs(),
+        };
         let faults: Faults = match std::env::var(FAULTS) {
             Ok(text) => text.parse().map_err(|error| Error::Usage(format!("{FAULTS}: {error}")))?,
             Err(_) => Faults::default(),
@@ -79,7 +84,7 @@ impl Site {
             ..Hosting::default()
         };
         Ok(Workbench {
-            families: registry.clone(),
+            families,
             problem: facts.problem.clone(),
             devices: self.devices.clone(),
             blobs,
@@ -111,7 +116,7 @@ pub(crate) fn workbench(
     blobs: Arc<BlobStore>,
     registry: &Registry,
 ) -> Result<Workbench, Error> {
-    if let Some(program) = program_of(file, registry)
+    if let Some(program) = program_of(file)
         && file.data.spec.source.confined_to.is_some()
     {
         // It would have the rights of this process.

@@ -230,7 +230,7 @@ impl LedStudy {
     fn lasting(&self) -> impl Iterator<Item = Digest> {
         let (study, manifest) = (self.study(), &self.study().creation.manifest);
         // Nobody has a source for the stand-in of a program's data.
-        let stand_in = study.creation.spec.keeps_slots().then_some(&manifest.validation);
+        let stand_in = study.creation.spec.workload().keeps_slots().then_some(&manifest.validation);
         let data =
             manifest.test_blobs().chain(&manifest.code).chain(stand_in).map(|blob| blob.digest);
         self.best().into_iter().chain(data).chain(study.top_states())
@@ -265,7 +265,7 @@ impl LedStudy {
         // A program's one partition goes to all nodes. One that was away need not wait for its place.
         let spec = &self.study().creation.spec;
         let is_everywhere =
-            spec.keeps_slots() && manifest.partitions.len() == 1 && host.can_run(spec);
+            spec.workload().keeps_slots() && manifest.partitions.len() == 1 && host.can_run(spec);
         let held = self.placement.iter().zip(0..).filter_map(|(holders, id)| {
             let rank = holders.iter().position(|holder| *holder == node);
             let rank = rank.or(is_everywhere.then_some(holders.len()))?;

@@ -81,7 +81,8 @@ impl Coordinator {
 
     /// Draining nodes on which programs of a study still run. They keep its data until then.
     fn finishing(&self, id: StudyId) -> BTreeSet<NodeId> {
-        if !self.studies.get(id).is_some_and(|it| it.study().creation.spec.keeps_slots()) {
+        if !self.studies.get(id).is_some_and(|it| it.study().creation.spec.workload().keeps_slots())
+        {
             return BTreeSet::new();
         }
         let nodes = self.slots.iter().filter(|(_, owner)| **owner == id).map(|(slot, _)| slot.node);
