@@ -140,17 +140,36 @@ pub enum Failure {
     CodeChanged(#[n(0)] String),
 }
 
-const TIMEOUT: &str = "exceeded budget.trial_timeout of ";
+/// Part of the stored and wire formats, and never to be reworded: a timeout has no variant of its own,
+/// so this prefix is all that tells it from any other [`Failure::Refused`].
+const TIMEOUT_PREFIX: &str = "exceeded budget.trial_timeout of ";
+
+/// What a [`Failure::Refused`] stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RejectionKind {
+    /// The scheduler ended the trial at `budget.trial_timeout`.
+    TrialTimeout,
+    /// The model or the user's program failed by itself.
+    Model,
+}
+
+impl RejectionKind {
+    /// Decodes the text of a stored or received failure. No other code interprets that text.
+    pub fn decode(detail: &str) -> Self {
+        if detail.starts_with(TIMEOUT_PREFIX) { Self::TrialTimeout } else { Self::Model }
+    }
+}
 
 impl Failure {
     pub(crate) fn timeout(seconds: u64) -> Self {
-        Failure::Refused(format!("{TIMEOUT}{seconds}s"))
+        Failure::Refused(format!("{TIMEOUT_PREFIX}{seconds}s"))
     }
 
     /// Whether the model's code has failed in a way that the node's environment can cause.
     pub(crate) fn may_be_the_nodes(&self) -> bool {
         match self {
-            Failure::Refused(detail) => !detail.starts_with(TIMEOUT),
+            Failure::Refused(detail) => RejectionKind::decode(detail) == RejectionKind::Model,
             Failure::Panicked(_) | Failure::Program(_) | Failure::Hung(_) => true,
             _ => false,
         }
@@ -176,5 +195,22 @@ impl fmt::Display for Failure {
             Failure::Stopped => f.write_str("it was stopped"),
             Failure::Hung(detail) => write!(f, "it hung: {detail}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_is_stored_and_decoded_as_in_every_release() {
+        let stored = "exceeded budget.trial_timeout of 90s";
+        assert_eq!(Failure::timeout(90), Failure::Refused(stored.to_owned()));
+        assert_eq!(RejectionKind::decode(stored), RejectionKind::TrialTimeout);
+        assert!(!Failure::timeout(90).may_be_the_nodes());
+
+        let printed = format!("exit code 1: {stored}");
+        assert_eq!(RejectionKind::decode(&printed), RejectionKind::Model);
+        assert!(Failure::Refused(printed).may_be_the_nodes());
     }
 }

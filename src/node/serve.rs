@@ -30,6 +30,10 @@ use wallaby_train::{DeviceKind, Devices, Registry, canary};
 /// How long a node that is asked to end may take to hand over. Docker ends whoever takes ten seconds.
 const HAND_OVER: Duration = Duration::from_secs(8);
 
+/// Marks the line that a node prints once it is ready. Released Python packages wait for it, so it is
+/// never reworded.
+const READY_MARKER: &str = "takes part";
+
 /// Runs a node; `say` is told when it begins to look for its cluster, and when it takes part.
 ///
 /// # Errors
@@ -90,7 +94,7 @@ async fn run(
             let served = served(config)?;
             tokio::spawn(webhooks::tell(Arc::new(served.client.clone()), name.clone()));
             pages.map_or(Ok(()), |pages| pages.serve(served, &node.folder().join("web"), registry))?;
-            say(&format!("{name} takes part as node {} at {}\n", node.id().0, config.advertise));
+            say(&format!("{name} {READY_MARKER} as node {} at {}\n", node.id().0, config.advertise));
         }
         () = signals.next() => return Ok(Code::Done),
     }

@@ -251,8 +251,10 @@ impl Understood {
             let refusal = registry.get(family)?.takes(problem).err()?;
             Some(format!("model.family: {refusal}"))
         });
-        let mut lines: Vec<String> = refusals.chain(self.without_effect(registry)).collect();
-        if lines.iter().any(|line| line.contains("has no effect")) {
+        let mut lines: Vec<String> = refusals.collect();
+        let without_effect = self.without_effect(registry);
+        if !without_effect.is_empty() {
+            lines.extend(without_effect);
             return Err(Error::Unfit(lines.join("\n")));
         }
         if lines.is_empty() {

@@ -6,8 +6,6 @@ use super::node::Origin;
 use std::fmt;
 use thiserror::Error;
 
-pub(super) const UNKNOWN_KEY: &str = "unknown key";
-
 /// One thing to mend: where, what stands there, and what was expected.
 ///
 /// Shown as `digits.toml:14: search.sampler = "randm": expected one of grid, random, sobol;
@@ -20,6 +18,8 @@ pub struct Mistake {
     pub(super) value: Option<String>,
     pub(super) problem: String,
     pub(super) hint: Option<String>,
+    /// The key itself is wrong, so the carets go under it instead of under the value.
+    pub(super) is_about_key: bool,
     /// The source line, with carets.
     pub(super) excerpt: Option<String>,
 }
@@ -67,8 +67,7 @@ impl Mistakes {
     pub(crate) fn with_source(mut self, text: &str) -> Self {
         for mistake in &mut self.0 {
             let Origin::Line(line, at) = mistake.origin else { continue };
-            let is_about_key = mistake.problem.starts_with(UNKNOWN_KEY);
-            let key = mistake.key.rsplit('.').next().filter(|_| is_about_key);
+            let key = mistake.key.rsplit('.').next().filter(|_| mistake.is_about_key);
             mistake.excerpt = excerpt(text, line, at, key);
         }
         self

@@ -1,5 +1,6 @@
 //! Collects the mistakes of one check. Decides nothing about what is one.
 
+use super::field::Field;
 use super::mistake::{Mistake, Mistakes};
 use super::node::Origin;
 use super::section::Sections;
@@ -27,7 +28,27 @@ impl Report {
         hint: Option<String>,
     ) {
         let (file, key, problem) = (self.file.clone(), key.to_owned(), problem.into());
-        self.mistakes.push(Mistake { file, origin, key, value, problem, hint, excerpt: None });
+        self.mistakes.push(Mistake {
+            file,
+            origin,
+            key,
+            value,
+            problem,
+            hint,
+            is_about_key: false,
+            excerpt: None,
+        });
+    }
+
+    /// Adds a mistake about the name of a field, rather than its value.
+    pub(super) fn add_about_key(
+        &mut self,
+        field: &Field<'_>,
+        problem: String,
+        hint: Option<String>,
+    ) {
+        field.wrong_with_hint(problem, hint, self);
+        self.mistakes.last_mut().expect("one was just added").is_about_key = true;
     }
 
     /// `checked`, if there is no mistake.

@@ -1,7 +1,6 @@
 //! A table of the file: hands out its fields, and reports keys that it does not have.
 
 use super::field::Field;
-use super::mistake::UNKNOWN_KEY;
 use super::node::{Content, Node, Origin, Table};
 use super::report::Report;
 use super::synonyms;
@@ -362,10 +361,10 @@ pub(crate) fn refuse(key: &str, field: &Field<'_>, known: &[&str], report: &mut 
     let near = usual.or_else(|| nearest(key, known.iter().copied())).map(str::to_owned);
     let hint = near.or_else(|| home_of(key, report.sections)).map(|key| format!("`{key}`"));
     let problem = match hint {
-        Some(_) => UNKNOWN_KEY.to_owned(),
-        None => format!("{UNKNOWN_KEY}, expected one of {}", known.join(", ")),
+        Some(_) => "unknown key".to_owned(),
+        None => format!("unknown key, expected one of {}", known.join(", ")),
     };
-    field.wrong_with_hint(problem, hint, report);
+    report.add_about_key(field, problem, hint);
 }
 
 /// Where a key of that very name belongs.

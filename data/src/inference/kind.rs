@@ -21,7 +21,20 @@ pub(crate) enum Kind {
     Category,
     Image(ImageSize),
     /// No model sees it, for this reason.
-    Unused(String),
+    Unused(UnusedReason),
+}
+
+/// Why no model sees a column.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum UnusedReason {
+    /// Its numbers only say which row it is.
+    #[error("a row counter")]
+    RowCounter,
+    /// It holds dates whose format is ambiguous; the user is warned.
+    #[error("{0}")]
+    UnresolvedDates(String),
+    #[error("{0}")]
+    Other(&'static str),
 }
 
 /// What was decided of a data set.
@@ -41,7 +54,7 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
     for (at, seen) in look.columns.iter().enumerate() {
         if at == look.roles.target {
             remarks.extend(doubts(at));
-            kinds.push(Kind::Unused("the target".to_owned()));
+            kinds.push(Kind::Unused(UnusedReason::Other("the target")));
             continue;
         }
         let kind = kind(spec, look, at, &mut mistakes);
@@ -51,7 +64,7 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
         );
         match &kind {
             Kind::Number | Kind::Date => remarks.extend(doubts(at)),
-            Kind::Unused(why) if Some(why) == unresolved_dates(seen).as_ref() => {
+            Kind::Unused(UnusedReason::UnresolvedDates(why)) => {
                 remarks.push(format!("column {} is not used: {why}", seen.head.name))
             }
             _ => {}
@@ -85,16 +98,14 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
     if !kinds.iter().any(is_used) && spec.horizon == 0 {
         // A single column of numbers is worth a try, even if a row counter.
         for (kind, seen) in kinds.iter_mut().zip(&look.columns) {
-            if *kind == Kind::Unused(COUNTS.to_owned()) && seen.head.name != target.head.name {
+            if *kind == Kind::Unused(UnusedReason::RowCounter) && seen.head.name != target.head.name
+            {
                 *kind = Kind::Number;
             }
         }
     }
     Ok(Decided { kinds, task, remarks })
 }
-
-/// Why a column of numbers is not used that only says which row it is.
-const COUNTS: &str = "a row counter";
 
 /// Numbers or dates that are categorical because there is other text among them.
 fn of_words_among_numbers(kind: &Kind, seen: &Seen) -> Option<String> {
@@ -123,7 +134,7 @@ fn is_index(columns: &[Seen], at: usize) -> bool {
 
 fn kind(spec: &DataSpec, look: &Look, at: usize, mistakes: &mut Vec<Mistake>) -> Kind {
     let (seen, roles) = (&look.columns[at], &look.roles);
-    let unused = |why: &str| Kind::Unused(why.to_owned());
+    let unused = |why| Kind::Unused(UnusedReason::Other(why));
     if roles.left_out.contains(&at) {
         return unused("in data.leave_out");
     }
@@ -146,7 +157,9 @@ fn kind(spec: &DataSpec, look: &Look, at: usize, mistakes: &mut Vec<Mistake>) ->
         _ if roles.split == Some(at) => unused("the split column"),
         _ if seen.filled() == 0 => unused("empty"),
         _ if seen.is_constant() && seen.missing == 0 => unused("constant"),
-        _ if seen.counts_rows && seen.numbers > counted_from(seen.first) => unused(COUNTS),
+        _ if seen.counts_rows && seen.numbers > counted_from(seen.first) => {
+            Kind::Unused(UnusedReason::RowCounter)
+        }
         _ if is_index(&look.columns, at) => unused("the row index"),
         _ if seen.holds_codes() => Kind::Category,
         _ if seen.is_mostly_numbers() => {
@@ -158,7 +171,9 @@ fn kind(spec: &DataSpec, look: &Look, at: usize, mistakes: &mut Vec<Mistake>) ->
             mistakes.extend(odd_cells(seen, Expected::Dates, &words_for(seen)));
             Kind::Date
         }
-        _ => unresolved_dates(seen).map_or(Kind::Category, Kind::Unused),
+        _ => unresolved_dates(seen)
+            .map(UnusedReason::UnresolvedDates)
+            .map_or(Kind::Category, Kind::Unused),
     }
 }
 

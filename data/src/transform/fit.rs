@@ -181,7 +181,7 @@ impl Fitting {
             Kind::Image(size) => {
                 Learning::Image { size: *size, images: 0, bytes: 0, sum: 0, squares: 0 }
             }
-            Kind::Unused(why) => Learning::Nothing(why.clone()),
+            Kind::Unused(why) => Learning::Nothing(why.to_string()),
         };
         // Who says what a column is wants to use it.
         let suspect = !is_past && !spec.kinds.contains_key(&name) && spec.horizon == 0;

@@ -5,6 +5,7 @@ use crate::run::code::python_host::{HostKind, PythonHost};
 use wallaby_actors::cluster::api_types::FailureGroup;
 use wallaby_core::record::Conclusion;
 use wallaby_core::study::{Phase, Study};
+use wallaby_core::unit::RejectionKind;
 use wallaby_data::mistake::counted;
 use wallaby_programs::template::quoted;
 
@@ -35,7 +36,9 @@ fn failure_lines_for(
     });
     let more = (groups.len() > GROUPS_MAX)
         .then(|| format!("  and {} other errors", groups.len() - GROUPS_MAX));
-    let has_timeouts = groups.iter().any(|group| group.error.contains("budget.trial_timeout"));
+    let has_timeouts = groups
+        .iter()
+        .any(|group| RejectionKind::decode(&group.error) == RejectionKind::TrialTimeout);
     let longer = has_timeouts.then(|| match host {
         None => format!("  `wallaby extend {study} --trial-timeout TIME` raises that limit first"),
         Some(_) => "  a higher limit in `settings` starts a new study".to_owned(),
