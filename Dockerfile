@@ -14,6 +14,7 @@ COPY util/Cargo.toml util/
 COPY core/Cargo.toml core/
 COPY data/Cargo.toml data/
 COPY http/Cargo.toml http/
+COPY executor/Cargo.toml executor/
 COPY programs/Cargo.toml programs/
 COPY train/Cargo.toml train/
 COPY links/Cargo.toml links/
@@ -21,7 +22,7 @@ COPY journal/Cargo.toml journal/
 COPY blobs/Cargo.toml blobs/
 COPY actors/Cargo.toml actors/
 COPY fuzz/Cargo.toml fuzz/
-RUN for crate in . util core http data programs train links journal blobs actors; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
+RUN for crate in . util core http data executor programs train links journal blobs actors; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && echo 'fn main() {}' >src/main.rs \
     && cargo build --release --locked --features "$FEATURES" --bin wallaby
 

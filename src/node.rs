@@ -1,6 +1,7 @@
 //! Starts cluster nodes: one from its configuration, or several on this machine for development.
 
 pub(crate) mod create;
+mod data_roots;
 #[cfg(unix)]
 pub(crate) mod dev;
 mod interpreter;

@@ -9,6 +9,7 @@ use crate::history::{History, HistoryError};
 use crate::lead::Lead;
 use crate::leading::Leading;
 use crate::mail::Mail;
+use crate::origins::ShardReader;
 use crate::supervisor::{Activity, Supervisor, SupervisorArgs, SupervisorMsg};
 use crate::unit_notes::UnitNotes;
 use crate::workbenches::{MakeBench, Workbenches};
@@ -41,7 +42,7 @@ pub(crate) struct ClusterSettings {
     pub(crate) replicas: u32,
     pub(crate) is_archive: bool,
     /// The folders and S3 prefixes that this node may read shards from.
-    pub(crate) data_roots: Vec<String>,
+    pub(crate) data_roots: Arc<dyn ShardReader>,
 }
 
 /// What only the half that runs units is made from.
@@ -101,7 +102,7 @@ impl Assembly {
             blobs: worker.blobs,
             exchange,
             workbenches: workbenches.clone(),
-            data_roots: cluster.map(|cluster| cluster.data_roots.clone()).unwrap_or_default(),
+            data_roots: cluster.map(|cluster| Arc::clone(&cluster.data_roots)),
             notes: worker.notes,
             activity: activity_sender,
             lead: worker.lead,

@@ -21,7 +21,7 @@ mod logs;
 mod mail;
 pub mod memory;
 pub mod node;
-mod origins;
+pub mod origins;
 pub mod pieces;
 mod scheduler;
 mod supervisor;

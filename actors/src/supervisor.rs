@@ -10,7 +10,7 @@ use crate::directory::Directory;
 use crate::exchange::{Exchange, FetchError, Fetched};
 use crate::lead::Lead;
 use crate::mail::Mail;
-use crate::origins;
+use crate::origins::ShardReader;
 use crate::scheduler::{Scheduler, SchedulerArgs};
 use crate::trainer::{Job, Trainer, TrainerArgs, TrainerMsg};
 use crate::unit_notes::UnitNotes;
@@ -26,7 +26,7 @@ use wallaby_core::cluster::{Origin, StudyId};
 use wallaby_core::engine::{Start, Try};
 use wallaby_core::ids::{Digest, NodeId, SlotId, Term};
 use wallaby_core::unit::Failure;
-use wallaby_train::Progress;
+use wallaby_executor::Progress;
 
 /// How often the node hears that time passes.
 const BEAT: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ pub(crate) struct SupervisorArgs {
     pub(crate) exchange: Exchange,
     pub(crate) workbenches: Workbenches,
     /// The folders and S3 prefixes that this node may read shards from.
-    pub(crate) data_roots: Vec<String>,
+    pub(crate) data_roots: Option<Arc<dyn ShardReader>>,
     /// Where trainers note what they run, and what was under way when the last process died.
     pub(crate) notes: (UnitNotes, Vec<(StudyId, Try)>),
     /// Tells others what this node does.
@@ -414,12 +414,17 @@ impl SupervisorState {
         let blobs = Arc::clone(&self.args.blobs);
         tokio::task::spawn_blocking(move || {
             tracing::info!(%blob, shard = origin.name, "downloading a lost shard again");
-            let outcome = match origins::download(&origin, blob, &roots, &blobs) {
+            let downloaded = match roots {
+                Some(roots) => roots.download(&origin, blob, &blobs),
+                None if blobs.contains(&blob) => Ok(()),
+                None => Err("only a node of a cluster downloads shards".to_owned()),
+            };
+            let outcome = match downloaded {
                 // Only transfers between nodes count as moved.
                 Ok(()) => copied(&blobs, blob, Ok(Fetched { bytes: 0, moved: false })),
                 Err(error) => {
                     tracing::warn!(%blob, %error, "a lost shard could not be downloaded");
-                    Err(error.to_string())
+                    Err(error)
                 }
             };
             let _ = myself.cast(SupervisorMsg::Happened(NodeEvent::Copied(blob, outcome)));

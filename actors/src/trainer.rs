@@ -15,7 +15,7 @@ use wallaby_core::cluster::StudyId;
 use wallaby_core::cluster::node::NodeEvent;
 use wallaby_core::engine::{Event, Start};
 use wallaby_core::unit::Failure;
-use wallaby_train::Progress;
+use wallaby_executor::Progress;
 
 /// How the threads of trainers are called, before the number of their slot.
 const THREAD_NAME: &str = "trainer-";
@@ -87,17 +87,17 @@ fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<TrainerMsg>) {
     let mut resident: Option<Arc<Workbench>> = None;
     for message in jobs {
         let TrainerMsg::Run(Job { study, start, bench, progress }) = message else {
-            resident.take().inspect(|bench| bench.hosting.machine().vacate(args.slot));
+            resident.take().inspect(|bench| bench.executor.vacate(args.slot));
             continue;
         };
-        resident = bench.hosting.project.is_some().then(|| Arc::clone(&bench));
+        resident = bench.executor.keeps_processes().then(|| Arc::clone(&bench));
         args.notes.add(study, &start.attempt);
         let began = Instant::now();
         let run = AssertUnwindSafe(|| bench.execute(&start, &progress));
         let outcome =
             catch_unwind(run).unwrap_or_else(|panic| Err(Failure::Panicked(words(&*panic))));
         if let (Err(_), Some(bench)) = (&outcome, &resident) {
-            bench.hosting.machine().vacate(args.slot);
+            bench.executor.vacate(args.slot);
         }
         args.notes.remove(&start.attempt);
         UNIT_MILLIS.add(began.elapsed().as_millis() as u64);

@@ -66,7 +66,7 @@ impl Workbenches {
         let made = tokio::task::spawn_blocking(move || make(&creation, blobs, source)).await;
         let mut bench = made.map_err(|error| error.to_string())??;
         if self.peers.is_some() {
-            bench.hosting.log = Some(logs::folder_of(&self.blobs, study));
+            bench.log_folder = Some(logs::folder_of(&self.blobs, study));
         }
         let bench = Arc::new(bench);
         let mut benches = self.made.lock().unwrap_or_else(PoisonError::into_inner);

@@ -5,6 +5,7 @@ use crate::{Error, interrupted, is_inside};
 use safetensors::tensor::{Dtype, SafeTensors, TensorView};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
+use std::io::{self, Write};
 use wallaby_core::unit::Metrics;
 
 /// The one metadata key.
@@ -12,6 +13,9 @@ const KEY: &str = "wallaby program 1";
 
 /// Marks the tensors of [`Checkpoint::overwritten`]; no relative path starts with it.
 const OVERWRITTEN: &str = "/";
+
+/// safetensors allows no longer header.
+const HEADER_BYTES_MAX: u64 = 100_000_000;
 
 /// File contents by relative path.
 pub type Files = BTreeMap<String, Vec<u8>>;
@@ -60,7 +64,11 @@ impl Checkpoint {
     /// Reads all but the files.
     pub fn header(state: &[u8]) -> Result<Self, Error> {
         let (_, metadata) = SafeTensors::read_metadata(state).map_err(unreadable)?;
-        let header = metadata.metadata().as_ref().and_then(|all| all.get(KEY));
+        Self::of_metadata(metadata.metadata().as_ref())
+    }
+
+    fn of_metadata(metadata: Option<&HashMap<String, String>>) -> Result<Self, Error> {
+        let header = metadata.and_then(|all| all.get(KEY));
         serde_json::from_str(
             header.ok_or_else(|| unreadable("it is not a checkpoint of user code"))?,
         )
@@ -87,5 +95,73 @@ impl Checkpoint {
     pub fn into_epoch_files(mut self) -> Files {
         self.files.extend(self.overwritten);
         self.files
+    }
+}
+
+/// Keeps the header of a checkpoint that is streamed into it, and discards the files. A safetensors
+/// file starts with the header's length as eight little-endian bytes, followed by the header as JSON.
+#[derive(Debug, Default)]
+pub(crate) struct HeaderReader {
+    prefix: Vec<u8>,
+}
+
+impl HeaderReader {
+    /// The length of the prefix to keep, as far as the bytes so far tell.
+    fn prefix_len(&self) -> usize {
+        let length = self.prefix.first_chunk().map_or(0, |length| u64::from_le_bytes(*length));
+        8 + length.min(HEADER_BYTES_MAX) as usize
+    }
+
+    /// What [`Checkpoint::header`] gives for the same bytes.
+    pub(crate) fn finish(self) -> Result<Checkpoint, Error> {
+        #[derive(Deserialize)]
+        struct Header {
+            #[serde(rename = "__metadata__")]
+            metadata: Option<HashMap<String, String>>,
+        }
+        let json = self.prefix.get(8..).unwrap_or_default();
+        let header: Header = serde_json::from_slice(json).map_err(unreadable)?;
+        Checkpoint::of_metadata(header.metadata.as_ref())
+    }
+}
+
+impl Write for HeaderReader {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let missing = self.prefix_len() - self.prefix.len();
+        if missing == 0 {
+            return Ok(bytes.len());
+        }
+        let kept = missing.min(bytes.len());
+        self.prefix.extend_from_slice(&bytes[..kept]);
+        Ok(kept)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_streamed_checkpoint_leaves_only_its_header_in_memory() {
+        let checkpoint = Checkpoint {
+            reports: 3,
+            metrics: [("loss".to_owned(), 0.1 + 0.2)].into(),
+            files: [("weights".to_owned(), vec![7; 100_000])].into(),
+            ..Checkpoint::default()
+        };
+        let state = checkpoint.encode().unwrap();
+        for piece_bytes in [1, 7, 8, 9, 4096, state.len()] {
+            let mut reader = HeaderReader::default();
+            for piece in state.chunks(piece_bytes) {
+                reader.write_all(piece).unwrap();
+            }
+            assert_eq!(reader.prefix.len(), state.len() - 100_000);
+            assert_eq!(reader.finish(), Checkpoint::header(&state));
+        }
+        assert!(matches!(HeaderReader::default().finish(), Err(Error::BadCheckpoint(_))));
     }
 }

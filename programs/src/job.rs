@@ -20,9 +20,12 @@ pub const RESUMES: &str = "resumes";
 /// The setting that lists the groups of a nested space, whose members are named `group.member`.
 pub const NESTED: &str = "`nested`";
 
+/// The setting for the number of epochs in a full trial.
+pub(crate) const SCHEDULE_EPOCHS: &str = "schedule_epochs";
+
 /// Settings of the program itself. A hyperparameter of such a name is stored in backticks.
 const RESERVED: [&str; 8] =
-    ["command", "function", "class", "worker", FAMILY, FOLDER, RESUMES, "schedule_epochs"];
+    ["command", "function", "class", "worker", FAMILY, FOLDER, RESUMES, SCHEDULE_EPOCHS];
 
 /// Whether a setting describes the program, rather than being one of its hyperparameters.
 pub fn is_about_program(config: &Config, name: &str) -> bool {

@@ -1,13 +1,15 @@
 //! Runs users' training code. Knows neither burn nor the scheduler.
 //!
 //! A command or function is one process per [`trial`]; a class or worker is a long-lived [`worker`]
-//! that trains any trial. The node's [`Machine`] assigns GPUs and owns the processes between units.
+//! that trains any trial. Each has its [`executor`].
+//! The node's [`Machine`] assigns GPUs and owns the processes between units.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod channel;
 pub mod checkpoint;
 mod environment;
+pub mod executor;
 mod fork_server;
 pub mod gpus;
 mod job;
@@ -30,6 +32,9 @@ pub use place::is_inside;
 pub use wallaby_core::program::FOLDER;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use wallaby_core::ids::Digest;
+use wallaby_core::unit::Failure;
+use wallaby_executor::rejected;
 
 /// Why a program gave no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -55,6 +60,46 @@ pub enum Error {
     /// The unit was cancelled, or this node is terminating.
     #[error("the unit was stopped")]
     Stopped,
+    /// A worker's checkpoint or scores break the protocol.
+    #[error("the network of family {family} {reason}")]
+    BadResult {
+        /// The study's `model.family`.
+        family: &'static str,
+        /// What is wrong, as the rest of a sentence.
+        reason: String,
+    },
+    /// A worker's validation lacks a metric that the study needs.
+    #[error("the program exited without reporting {metric}; it reported: {reported}")]
+    MissingMetric {
+        /// The first one that is missing.
+        metric: String,
+        /// The names of those that are there.
+        reported: String,
+    },
+    /// A metric of a worker's scores is NaN or infinite.
+    #[error("the validation loss is not finite")]
+    NonFiniteValidation,
+    /// A checkpoint could not be read from the node's store, or written to it.
+    #[error("{0}")]
+    Storage(Failure),
+}
+
+impl Error {
+    /// What it means for a unit that started from the checkpoint `input`.
+    pub fn into_failure(self, input: Option<Digest>) -> Failure {
+        let detail = self.to_string();
+        match (self, input) {
+            (Self::Interrupted(_), _) => Failure::Program(detail),
+            (Self::Failed(_) | Self::MissingMetric { .. }, _) => Failure::Refused(detail),
+            (Self::Misread(_), _) => Failure::Misread(detail),
+            (Self::Diverged(_) | Self::NonFiniteValidation, _) => Failure::Diverged(detail),
+            (Self::CodeChanged(_), _) => Failure::CodeChanged(detail),
+            (Self::BadCheckpoint(_), Some(state)) => Failure::StateUnusable { state, detail },
+            (Self::BadCheckpoint(_) | Self::BadResult { .. }, _) => rejected(detail),
+            (Self::Stopped, _) => Failure::Stopped,
+            (Self::Storage(failure), _) => failure,
+        }
+    }
 }
 
 fn interrupted(error: impl ToString) -> Error {

@@ -21,7 +21,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
 use wallaby_core::program::{Exit, ProgramOutput};
-use wallaby_core::unit::{Failure, Metrics};
+use wallaby_core::unit::Metrics;
 
 /// After an unexpected exit, how long it may take for the job's SIGTERM to reach Wallaby too.
 pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
@@ -41,6 +41,12 @@ fi
 [ -z "$term" ] || code=143
 exit $code"#;
 
+/// The checkpoint that an epoch starts from. Its files are loaded only if they are needed.
+pub(crate) struct Previous<'a> {
+    pub(crate) header: Checkpoint,
+    pub(crate) load: Box<dyn Fn() -> Result<Vec<u8>, Error> + 'a>,
+}
+
 /// Trains the epoch after `state`, of `epochs` in total. `kind` is `command` or `function`.
 pub fn run_epoch(
     job: &Job<'_>,
@@ -48,13 +54,31 @@ pub fn run_epoch(
     state: Option<&[u8]>,
     epochs: u32,
 ) -> Result<(Vec<u8>, ProgramOutput), Error> {
+    let previous = match state {
+        Some(state) => {
+            let load = Box::new(|| Ok(state.to_vec()));
+            Some(Previous { header: Checkpoint::header(state)?, load })
+        }
+        None => None,
+    };
+    run_epoch_after(job, kind, previous, epochs)
+}
+
+/// [`run_epoch`] for a checkpoint that is not in memory.
+pub(crate) fn run_epoch_after(
+    job: &Job<'_>,
+    kind: &str,
+    previous: Option<Previous<'_>>,
+    epochs: u32,
+) -> Result<(Vec<u8>, ProgramOutput), Error> {
     let (hosting, machine) = (job.hosting, job.hosting.machine());
-    let before = state.map(Checkpoint::header).transpose()?.unwrap_or_default();
+    let previous = previous.as_ref();
+    let before = previous.map(|previous| previous.header.clone()).unwrap_or_default();
     let mut output =
         ProgramOutput { holds_slot: true, resumable: job.resumes(), ..ProgramOutput::default() };
-    if let Some(state) = state.filter(|_| before.has_ended) {
+    if let Some(previous) = previous.filter(|_| before.has_ended) {
         output.exit = Some(Exit { early: true, ..Exit::default() });
-        return Ok((state.to_vec(), output));
+        return Ok(((previous.load)()?, output));
     }
     let resident = locked(&machine.residents).remove(&hosting.slot).map(|(_, it)| it);
     let resident = resident.filter(|it| it.belongs_to(hosting) && it.epoch == before.reports);
@@ -62,7 +86,7 @@ pub fn run_epoch(
     let trained = (|| {
         hosting.check_code().and(machine.check_terminating(Duration::ZERO))?;
         let mut trial =
-            resident.map_or_else(|| TrialProcess::start(job, kind, state, epochs), Ok)?;
+            resident.map_or_else(|| TrialProcess::start(job, kind, previous, epochs), Ok)?;
         let checkpoint = trial.train(job, before, epochs, &mut output);
         output.annotations = trial.annotator.take();
         if hosting.is_dynamic() && (checkpoint.is_err() || output.exit.is_some()) {
@@ -80,9 +104,9 @@ pub fn run_epoch(
     // An error cannot carry the hyperparameters that have led to it.
     output.failure = match &trained {
         _ if !hosting.is_dynamic() => None,
-        Err(Error::Failed(why)) => Some(Failure::Refused(why.clone())),
-        Err(Error::Diverged(why)) => Some(Failure::Diverged(why.clone())),
-        Err(Error::Interrupted(why)) => Some(Failure::Program(why.clone())),
+        Err(error @ (Error::Failed(_) | Error::Diverged(_) | Error::Interrupted(_))) => {
+            Some(error.clone().into_failure(None))
+        }
         _ => None,
     };
     if output.failure.is_some() {
@@ -121,12 +145,17 @@ pub(crate) struct TrialProcess {
 }
 
 impl TrialProcess {
-    fn start(job: &Job<'_>, kind: &str, state: Option<&[u8]>, epochs: u32) -> Result<Self, Error> {
+    fn start(
+        job: &Job<'_>,
+        kind: &str,
+        previous: Option<&Previous<'_>>,
+        epochs: u32,
+    ) -> Result<Self, Error> {
         let hosting = job.hosting;
         let (lease, place) = (hosting.machine().lease(job)?, Place::new(hosting)?);
-        let resumed = state
+        let resumed = previous
             .filter(|_| job.resumes())
-            .map(Checkpoint::decode)
+            .map(|previous| Checkpoint::decode(&(previous.load)()?))
             .transpose()?
             .filter(|checkpoint| !checkpoint.is_inexact)
             .unwrap_or_default();

@@ -1,6 +1,10 @@
 //! A process that runs unit after unit for a Python class, or for any program that speaks the
 //! protocol of `docs/worker.md`: JSON lines over a socket, with states and scores in files.
 
+mod units;
+
+pub use units::{Rows, WorkerUnit, Workers};
+
 use crate::channel::{MESSAGE_BYTES_MAX, Numbers};
 use crate::fork_server::start_python;
 use crate::job::seed_number;
@@ -28,40 +32,40 @@ const PROTOCOL: u32 = 1;
 const EXIT_WAIT: Duration = Duration::from_secs(10);
 
 /// One unit for a worker.
-pub struct Order<'a> {
+struct Order<'a> {
     /// The setting that names the code: `class` or `worker`.
-    pub kind: &'a str,
+    kind: &'a str,
     /// `train` or `scores`.
-    pub action: &'a str,
+    action: &'a str,
     /// The description of the data.
-    pub data: Json,
+    data: Json,
     /// For shuffling and dropout.
-    pub unit_seed: Seed,
+    unit_seed: Seed,
     /// `None` for a new model, or if [`crate::Hosting::checkpoints`] has it.
-    pub state: Option<&'a [u8]>,
+    state: Option<&'a [u8]>,
     /// The partition, unless [`crate::Hosting::rows`] names its file.
-    pub rows: &'a [u8],
+    rows: &'a [u8],
     /// Whether to test first that saving and loading lose nothing.
-    pub check: bool,
+    check: bool,
     /// Whether that test has shown that a model which stays loaded gives the same checkpoints.
-    pub stays: bool,
+    stays: bool,
     /// Receives rows done and rows in total.
-    pub progress: &'a dyn Fn(usize, usize),
+    progress: &'a dyn Fn(usize, usize),
 }
 
 /// The result of a unit.
 #[derive(Debug)]
-pub struct Done {
+struct Done {
     /// What the worker has reported.
-    pub metrics: Metrics,
+    metrics: Metrics,
     /// The scores or the checkpoint; empty if [`crate::Hosting::checkpoints`] has taken it.
-    pub written: Option<Vec<u8>>,
+    written: Option<Vec<u8>>,
     /// Whether the models of this code may stay loaded.
-    pub stays: bool,
+    stays: bool,
 }
 
 /// Runs a unit on an idle worker or a new one.
-pub fn run(job: &Job<'_>, order: &Order<'_>) -> Result<Done, Error> {
+fn run(job: &Job<'_>, order: &Order<'_>) -> Result<Done, Error> {
     let (hosting, machine) = (job.hosting, job.hosting.machine());
     hosting.check_code()?;
     let key = (hosting.study(), job.text(order.kind).to_owned(), job.text(FOLDER).to_owned());

@@ -3,7 +3,7 @@
 use super::interpreter;
 use crate::cluster::config::NodeConfig;
 use crate::error::Error;
-use crate::run::launch::Site;
+use crate::run::launch::{Execution, Site};
 use crate::run::recorded::{Facts, facts_of};
 use rustix::process::geteuid;
 use std::fs::{self, Permissions};
@@ -11,7 +11,7 @@ use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 use wallaby_actors::blobs::BlobStore;
-use wallaby_actors::workbench::{Source, Workbench};
+use wallaby_actors::workbench::Source;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::Creation;
 use wallaby_train::Registry;
@@ -64,15 +64,15 @@ impl Programs {
         }))
     }
 
-    /// The workbench of a study that runs a program.
-    pub(super) fn workbench(
+    /// Sets up a study that runs a program.
+    pub(super) fn execution(
         &self,
         mut site: Site,
         creation: &Creation,
         blobs: Arc<BlobStore>,
         source: Box<Source>,
         registry: &Registry,
-    ) -> Result<Workbench, Error> {
+    ) -> Result<Execution, Error> {
         // A submitter's paths mean nothing here.
         let facts = Facts { sources: Default::default(), ..facts_of(creation)? };
         let [first, second, ..] =
@@ -85,14 +85,13 @@ impl Programs {
         let (home, projects) = folders.ok().unzip();
         site.projects = projects.unwrap_or(site.projects);
         let scratch = user.map(|_| site.projects.clone());
-        let mut bench =
-            site.workbench(creation, &facts, blobs, source, &registry.clone().with_own_programs())?;
-        let hosting = &mut bench.hosting;
+        let mut execution = site.execution(creation, &facts, blobs, source, registry)?;
+        let hosting = &mut execution.hosting;
         (hosting.is_foreign, hosting.user, hosting.home) = (true, user, home);
         hosting.scratch = scratch.or(hosting.scratch.take());
         hosting.interpreter = Some(self.python.clone());
         hosting.passed_variables.clone_from(&self.variables);
-        Ok(bench)
+        Ok(execution)
     }
 
     /// The user's home directory, and this node's folder for unpacked projects.

@@ -1,5 +1,6 @@
 //! Runs a node of a cluster from its configuration, until it is told to end or cannot go on.
 
+use super::data_roots::DataRoots;
 use super::programs::Programs;
 use super::webhooks;
 use crate::cluster::config::{ClusterConfig, NodeConfig};
@@ -18,13 +19,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use wallaby_actors::MakeBench;
 use wallaby_actors::cluster::node::{ClusterNode, ClusterNodeArgs, ClusterNodeError};
-use wallaby_actors::memory::{Memory, granted};
+use wallaby_actors::memory::granted;
 use wallaby_actors::trainer::quiet_panics_of_trainers;
 use wallaby_links::gossip::GossipError;
 use wallaby_links::port::PortError;
 use wallaby_links::secret::Secret;
 use wallaby_programs::Machine;
 use wallaby_programs::gpus::Gpus;
+use wallaby_train::executor::Memory;
 use wallaby_train::{DeviceKind, Devices, Registry, canary};
 
 /// How long a node that is asked to end may take to hand over. Docker ends whoever takes ten seconds.
@@ -203,11 +205,11 @@ fn node_args(
         version: version::VERSION.to_owned(),
         commit: version::COMMIT.to_owned(),
         make_bench: bench_maker(site, registry.clone(), programs),
-        data_roots: config.data_roots.clone(),
+        data_roots: Arc::new(DataRoots(config.data_roots.clone())),
         capacity,
         programs: found,
         web: config.web_advertise.clone(),
-        memory,
+        memory: memory.shares(),
     })
 }
 
@@ -226,7 +228,7 @@ fn bench_maker(site: Site, registry: Registry, programs: Option<Programs>) -> Ar
     // Missing data comes from other nodes, never from the paths in the study.
     Arc::new(move |creation, blobs, others| {
         let made = if creation.spec.workload().is_user_code() {
-            programs.as_ref().ok_or(NO_PROGRAMS)?.workbench(
+            programs.as_ref().ok_or(NO_PROGRAMS)?.execution(
                 site.clone(),
                 creation,
                 blobs,
@@ -235,9 +237,9 @@ fn bench_maker(site: Site, registry: Registry, programs: Option<Programs>) -> Ar
             )
         } else {
             facts_of(creation)
-                .and_then(|facts| site.workbench(creation, &facts, blobs, others, &registry))
+                .and_then(|facts| site.execution(creation, &facts, blobs, others, &registry))
         };
-        made.map_err(|error| error.to_string())
+        made.map(|execution| execution.workbench()).map_err(|error| error.to_string())
     })
 }
 

@@ -3,19 +3,19 @@
 use crate::error::Error;
 use crate::format::json;
 use crate::run::folder::RunFolder;
+use crate::run::launch::Execution;
 use serde_json::{Value as Json, json};
 use std::path::Path;
 use std::sync::Arc;
-use wallaby_actors::workbench::{Call, Input, Workbench};
 use wallaby_core::ids::{Digest, TrialId};
-use wallaby_core::record::Creation;
 use wallaby_core::study::Study;
 use wallaby_core::unit::{Failure, Metrics};
-use wallaby_core::value::Config;
 use wallaby_core::workload::ProgramKind;
 use wallaby_data::Partition;
+use wallaby_executor::TrainedModel;
+use wallaby_train::averaged;
+use wallaby_train::executor::{Input, PredictError, Predictor};
 use wallaby_train::scoring::{of_predictions, standard_error};
-use wallaby_train::{Hosting, UnitError, averaged};
 
 /// What the best model scored over the test rows.
 const TEST: &str = "best/test.json";
@@ -26,7 +26,7 @@ const STANDARD_ERROR: &str = "best/standard-error.json";
 /// What predicts for a study: its best trial, or the average of its ensemble.
 pub(crate) struct BestModel<'a> {
     pub(crate) study: &'a Study,
-    pub(crate) bench: &'a Workbench,
+    pub(crate) execution: &'a Execution,
     /// Trials with their states at their best epochs, the best one first.
     pub(crate) members: Vec<(TrialId, Digest)>,
 }
@@ -38,36 +38,28 @@ impl BestModel<'_> {
         rows: &Partition,
         table: Option<&Path>,
     ) -> Result<Vec<f32>, Error> {
-        let shards = table.map(|path| vec![("rows.jsonl".to_owned(), path.to_owned())]);
-        let hosting = Hosting { shards, ..self.hosting() };
+        let Some(predictor) = self.predictor() else {
+            return Err(Error::Usage("a program cannot predict rows".to_owned()));
+        };
+        self.average(&*predictor, Input::Given(rows, table))
+    }
+
+    fn average(&self, predictor: &dyn Predictor, input: Input<'_>) -> Result<Vec<f32>, Error> {
         averaged(self.members.iter().map(|member| {
-            self.ask(*member, hosting.clone(), Input::Given(rows), &|family, unit, rows| {
-                match family.predict(unit, rows) {
-                    Err(error @ UnitError::NoPrediction { .. }) => {
-                        Ok(Err(Error::Usage(error.to_string())))
-                    }
-                    answers => answers.map(Ok),
-                }
-            })?
+            predictor.predict(self.model(*member), input).map_err(|error| match error {
+                PredictError::Unsupported(error) => Error::Usage(error.to_string()),
+                PredictError::Failed(failure) => failed(member.0, &failure),
+            })
         }))
     }
 
-    fn model(&self, (trial, state): (TrialId, Digest)) -> (TrialId, &Config, Digest) {
-        (trial, &self.study.trial(trial).expect("a member is one of the study").config, state)
+    fn model(&self, (trial, state): (TrialId, Digest)) -> TrainedModel<'_> {
+        let config = &self.study.trial(trial).expect("a member is one of the study").config;
+        TrainedModel { trial, config, state }
     }
 
-    fn ask<T>(
-        &self,
-        member: (TrialId, Digest),
-        hosting: Hosting,
-        input: Input<'_>,
-        call: Call<'_, T>,
-    ) -> Result<T, Error> {
-        self.bench.ask(self.model(member), hosting, input, call).map_err(|it| failed(member.0, &it))
-    }
-
-    fn hosting(&self) -> Hosting {
-        let mut hosting = self.bench.hosting.clone();
+    fn predictor(&self) -> Option<Box<dyn Predictor>> {
+        let mut hosting = self.execution.hosting.clone();
         let kind = self.study.creation.spec.workload().program_kind();
         let project = hosting.project.as_ref().filter(|_| kind == Some(ProgramKind::Class));
         if let Some(originals) = project.and_then(|it| it.originals()) {
@@ -76,7 +68,7 @@ impl BestModel<'_> {
             );
             hosting.project = Some(Arc::new(originals));
         }
-        hosting
+        self.execution.predictor(hosting)
     }
 
     /// Once the search is over: scores the model over the test rows, and the best trial's uncertainty.
@@ -84,10 +76,11 @@ impl BestModel<'_> {
     /// # Errors
     /// The rows are gone, or the folder cannot be written.
     pub(crate) fn keep_scores(&self, folder: &RunFolder) -> Result<(), Error> {
-        if let Some(metrics) = self.test()? {
+        let Some(predictor) = self.predictor() else { return Ok(()) };
+        if let Some(metrics) = self.test(&*predictor)? {
             folder.write(TEST, format!("{:#}\n", json::metrics(&metrics)).as_bytes())?;
         }
-        if let Some(error) = self.standard_error()? {
+        if let Some(error) = self.standard_error(&*predictor)? {
             let kept =
                 json!({"state_blake3": self.members[0].1.to_string(), "standard_error": error});
             folder.write(STANDARD_ERROR, json::text(kept).as_bytes())?;
@@ -95,45 +88,40 @@ impl BestModel<'_> {
         Ok(())
     }
 
-    fn test(&self) -> Result<Option<Metrics>, Error> {
-        let (best, problem) = (self.members[0], &self.bench.problem);
-        let is_average = self.members.len() > 1 || problem.folds.is_some();
-        let Some(blob) = self.study.creation.manifest.test.filter(|_| is_average) else {
-            return self
-                .bench
-                .test(self.model(best), self.hosting())
-                .map_err(|it| failed(best.0, &it));
+    fn test(&self, predictor: &dyn Predictor) -> Result<Option<Metrics>, Error> {
+        let data = &self.execution.data;
+        let (Some(blob), Some(input)) = (data.manifest.test, data.test_input()) else {
+            return Ok(None);
         };
-        let (input, hosting) = (Input::Stored(blob), self.hosting());
-        let predict: Call<'_, _> = &|family, unit, rows| family.predict(unit, rows);
-        let answers = self.members.iter().map(|it| self.ask(*it, hosting.clone(), input, predict));
-        let answers = averaged(answers)?;
-        let score: Call<'_, _> = &|_, _, rows| Ok(of_predictions(&answers, problem, rows.target()));
-        self.ask(best, hosting, input, score).map(Some)
+        let best = self.model(self.members[0]);
+        let failed = |failure| failed(best.trial, &failure);
+        if self.members.len() == 1 && data.problem.folds.is_none() {
+            return predictor.evaluate(best, input).map(Some).map_err(failed);
+        }
+        let predictions = self.average(predictor, Input::Stored(blob))?;
+        let rows = data.rows(blob).map_err(failed)?;
+        Ok(Some(of_predictions(&predictions, &data.problem, rows.target())))
     }
 
     /// That of accuracy follows from the number of rows alone.
-    fn standard_error(&self) -> Result<Option<f64>, Error> {
-        let (Creation { spec, manifest, .. }, problem) =
-            (&self.study.creation, &self.bench.problem);
+    fn standard_error(&self, predictor: &dyn Predictor) -> Result<Option<f64>, Error> {
+        let spec = &self.study.creation.spec;
         if spec.workload().is_scheduled_as_program() || spec.objective.metric == "accuracy" {
             return Ok(None);
         }
-        let input = Input::Stored(manifest.validation);
-        self.ask(self.members[0], self.hosting(), input, &|family, unit, rows| {
-            let answers = match family.predict_validation(unit, rows) {
-                Err(UnitError::NoPrediction { .. }) => return Ok(None),
-                answers => answers?,
-            };
-            let last: Vec<usize> =
-                (rows.rows() - answers.len() / problem.outputs()..rows.rows()).collect();
-            Ok(standard_error(
-                &spec.objective.metric,
-                &answers,
-                problem,
-                &rows.target().of_rows(&last),
-            ))
-        })
+        let best = self.model(self.members[0]);
+        let failed = |failure| failed(best.trial, &failure);
+        let predictions = match predictor.predict_validation(best) {
+            Ok(predictions) => predictions,
+            Err(PredictError::Unsupported(_)) => return Ok(None),
+            Err(PredictError::Failed(failure)) => return Err(failed(failure)),
+        };
+        let data = &self.execution.data;
+        let rows = data.rows(data.manifest.validation).map_err(failed)?;
+        let predicted = predictions.len() / data.problem.outputs();
+        let last: Vec<usize> = (rows.rows() - predicted..rows.rows()).collect();
+        let targets = rows.target().of_rows(&last);
+        Ok(standard_error(&spec.objective.metric, &predictions, &data.problem, &targets))
     }
 }
 

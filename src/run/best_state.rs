@@ -2,12 +2,11 @@
 //! from the journal. Never gives bytes of another digest.
 
 use crate::error::Error;
+use crate::run::launch::Execution;
 use crate::run::open::OpenRun;
 use crate::run::recorded::Recorded;
 use crate::run::verify::Verifier;
-use std::sync::Arc;
 use wallaby_actors::blobs::{BlobError, BlobStore};
-use wallaby_actors::workbench::Workbench;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
@@ -27,7 +26,7 @@ pub(crate) async fn best_states(
     for (trial, best) in study.ensemble() {
         if let Err(lost) = stored(&run.blobs, best)? {
             warn(&format!("{lost}; {trial} is trained again from the journal"));
-            train_again(&Arc::new(run.workbench()?), run.entries().await?, study, trial, lost)?;
+            train_again(&run.execution()?, run.entries().await?, study, trial, lost)?;
         }
         states.push((trial, best.state));
     }
@@ -40,12 +39,12 @@ pub(crate) async fn best_states(
 /// Also if no trial has a result.
 pub(crate) fn recorded_best_states(
     recorded: &Recorded,
-    workbench: &Arc<Workbench>,
+    execution: &Execution,
     warn: impl Fn(&str),
 ) -> Result<Vec<(TrialId, Digest)>, Error> {
     let (run, why) = (recorded.title().into(), String::new());
     recorded.study.best().ok_or(Error::NoResult { run, why })?;
-    let state = |(trial, _)| Ok((trial, recorded_state(recorded, workbench, trial, &warn)?));
+    let state = |(trial, _)| Ok((trial, recorded_state(recorded, execution, trial, &warn)?));
     recorded.study.ensemble().into_iter().map(state).collect()
 }
 
@@ -55,19 +54,19 @@ pub(crate) fn recorded_best_states(
 /// As [`best_states`]; also if the trial has no result.
 pub(crate) fn recorded_state(
     recorded: &Recorded,
-    workbench: &Arc<Workbench>,
+    execution: &Execution,
     trial: TrialId,
     warn: impl Fn(&str),
 ) -> Result<Digest, Error> {
     let best = recorded.study.trial(trial).and_then(|trial| trial.best);
     let none = || Error::NoResult { run: recorded.title().into(), why: format!(" of {trial}") };
-    let lost = match stored(&workbench.blobs, best.ok_or_else(none)?)? {
+    let lost = match stored(&execution.blobs, best.ok_or_else(none)?)? {
         Ok(state) => return Ok(state),
         Err(lost) => lost,
     };
     recorded.bring_data()?;
     warn(&format!("{lost}; {trial} is trained again from the journal"));
-    train_again(workbench, recorded.entries.clone(), &recorded.study, trial, lost)
+    train_again(execution, recorded.entries.clone(), &recorded.study, trial, lost)
 }
 
 /// The state in the store; the inner error says what happened to it.
@@ -80,14 +79,14 @@ fn stored(blobs: &BlobStore, best: Best) -> Result<Result<Digest, BlobError>, Er
 
 /// The state of a trial of `study`, to which `entries` fold, trained and stored again.
 fn train_again(
-    workbench: &Arc<Workbench>,
+    execution: &Execution,
     entries: Vec<Entry>,
     study: &Study,
     trial: TrialId,
     lost: BlobError,
 ) -> Result<Digest, Error> {
     let best = study.trial(trial).and_then(|trial| trial.best).expect("what is lost was there");
-    let verifier = Verifier::new(entries, study.clone(), Arc::clone(workbench));
+    let verifier = Verifier::new(entries, study.clone(), execution);
     match verifier.restore(trial, best.state)? {
         Ok(()) => Ok(best.state),
         Err(why) => Err(Error::BestStateLost { trial, lost, why }),

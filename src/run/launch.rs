@@ -1,9 +1,11 @@
 //! From a study file to a study that can run: understands and cuts the data, and sets up what units
 //! work with.
 
+mod execution;
 mod site;
 
-pub(crate) use site::{Site, workbench};
+pub(crate) use execution::Execution;
+pub(crate) use site::{Site, local_execution};
 
 use crate::error::Error;
 use crate::run::recorded::{Facts, facts_of};

@@ -7,7 +7,7 @@ use crate::run::changes::{choices, with_its_budget};
 use crate::run::code;
 use crate::run::folder::{About, FolderError, LOGS, Lock, RunFolder, resume_command};
 use crate::run::launch::{
-    Prepared, Site, THIS_NODE, read_study, restore_data, source_of, understand,
+    Execution, Prepared, Site, THIS_NODE, read_study, restore_data, source_of, understand,
 };
 use crate::run::recorded::{Facts, Recorded, facts, facts_of, migrate, replay, study_file};
 use crate::run::same_study::adopt;
@@ -19,7 +19,6 @@ use wallaby_actors::MakeBench;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::history::entries_of;
 use wallaby_actors::journal::{Journal, Recovery};
-use wallaby_actors::workbench::Workbench;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::Seq;
 use wallaby_core::record::{Creation, Entry};
@@ -286,7 +285,7 @@ impl OpenRun {
             _lock: lock,
         };
         // What keeps every unit from running is told at once.
-        run.workbench()?;
+        run.execution()?;
         Ok(run)
     }
 
@@ -296,8 +295,8 @@ impl OpenRun {
     }
 
     /// What the units of the study work with here.
-    pub(crate) fn workbench(&self) -> Result<Workbench, Error> {
-        bench(
+    pub(crate) fn execution(&self) -> Result<Execution, Error> {
+        execution(
             &self.site,
             &self.folder,
             &self.file,
@@ -313,25 +312,25 @@ impl OpenRun {
         let (folder, file, registry) =
             (self.folder.clone(), self.file.clone(), self.registry.clone());
         Arc::new(move |creation, blobs, _| {
-            let bench = bench(&site, &folder, &file, &registry, creation, &blobs);
-            bench.map_err(|error| error.to_string())
+            let execution = execution(&site, &folder, &file, &registry, creation, &blobs);
+            execution.map(|execution| execution.workbench()).map_err(|error| error.to_string())
         })
     }
 }
 
-fn bench(
+fn execution(
     site: &Site,
     folder: &RunFolder,
     file: &StudyFile,
     registry: &Registry,
     creation: &Creation,
     blobs: &Arc<BlobStore>,
-) -> Result<Workbench, Error> {
+) -> Result<Execution, Error> {
     let facts = facts_of(creation)?;
-    let mut bench =
-        site.workbench(creation, &facts, Arc::clone(blobs), source_of(file, blobs), registry)?;
-    bench.hosting.log = Some(folder.join(LOGS));
-    Ok(bench)
+    let mut execution =
+        site.execution(creation, &facts, Arc::clone(blobs), source_of(file, blobs), registry)?;
+    execution.log_folder = Some(folder.join(LOGS));
+    Ok(execution)
 }
 
 /// Whether there is anything in the folder of blobs, which a journal is opened before.

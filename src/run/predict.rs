@@ -6,7 +6,7 @@ use crate::format::sheet::{CsvWriter, Formulas};
 use crate::run::best_model::BestModel;
 use crate::run::best_state::recorded_best_states;
 use crate::run::code::python_host::{Purpose, PythonHost};
-use crate::run::launch::workbench;
+use crate::run::launch::local_execution;
 use crate::run::recorded::{Facts, Recorded};
 use crate::study_file::Layout;
 use crate::system::scratch::Scratch;
@@ -116,9 +116,9 @@ pub(crate) fn predict(
     let ask = |rows: &Partition, table: Option<&Path>| {
         recorded.bring_best()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
-        let bench = Arc::new(workbench(&recorded.study.creation, &file, &facts, blobs, registry)?);
-        let members = recorded_best_states(recorded, &bench, &warn)?;
-        BestModel { study: &recorded.study, bench: &bench, members }.predict(rows, table)
+        let execution = local_execution(&recorded.study.creation, &file, &facts, blobs, registry)?;
+        let members = recorded_best_states(recorded, &execution, &warn)?;
+        BestModel { study: &recorded.study, execution: &execution, members }.predict(rows, table)
     };
     if let Some(schema) = &facts.table {
         let RawRows { partition, rows, kept } = data.read_raw(&file.data.spec, schema, keep)?;

@@ -5,7 +5,7 @@
 use crate::error::Error;
 use crate::format::text::class_name;
 use crate::run::code::python_host::{Purpose, PythonHost};
-use crate::run::launch::workbench;
+use crate::run::launch::{Execution, local_execution};
 use crate::run::recorded::{BlobGuard, Recorded};
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -17,7 +17,7 @@ use wallaby_core::record::{Commit, Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
 use wallaby_core::unit::{Failure, Output, Step, Unit};
-use wallaby_train::{Progress, Registry, canary};
+use wallaby_train::{Devices, Registry, canary};
 
 /// What came of doing a trial again.
 pub(crate) enum Verdict {
@@ -43,16 +43,19 @@ enum Retraced {
 pub(crate) struct Verifier {
     entries: Vec<Entry>,
     study: Study,
-    workbench: Arc<Workbench>,
+    workbench: Workbench,
+    devices: Devices,
     host: Option<PythonHost>,
     _blob_guard: Option<BlobGuard>,
 }
 
 impl Verifier {
     /// Of a journal that folds to `study`.
-    pub(crate) fn new(entries: Vec<Entry>, study: Study, workbench: Arc<Workbench>) -> Self {
+    pub(crate) fn new(entries: Vec<Entry>, study: Study, execution: &Execution) -> Self {
+        let workbench = execution.workbench();
+        let devices = execution.devices.clone();
         let host = PythonHost::of_study(&study.creation, workbench.blobs.folder());
-        Self { entries, study, workbench, host, _blob_guard: None }
+        Self { entries, study, workbench, devices, host, _blob_guard: None }
     }
 
     /// Of a run that was read.
@@ -61,9 +64,9 @@ impl Verifier {
         let file = recorded.study_file(registry)?;
         let facts = recorded.facts()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
-        let workbench = workbench(&recorded.study.creation, &file, &facts, blobs, registry)?;
+        let execution = local_execution(&recorded.study.creation, &file, &facts, blobs, registry)?;
         let guard = recorded.take_blob_guard();
-        let verifier = Self::new(recorded.entries, recorded.study, Arc::new(workbench));
+        let verifier = Self::new(recorded.entries, recorded.study, &execution);
         Ok(Self { _blob_guard: Some(guard), ..verifier })
     }
 
@@ -79,7 +82,7 @@ impl Verifier {
 
     /// The numerics class of this machine.
     pub(crate) fn own_class(&self) -> Result<Digest, Error> {
-        canary(self.workbench.devices.first()).map_err(|error| Error::Unexpected(error.to_string()))
+        canary(self.devices.first()).map_err(|error| Error::Unexpected(error.to_string()))
     }
 
     /// Makes all decisions of the study again; how many there were, or the first that is another one.
@@ -213,7 +216,7 @@ impl Verifier {
             history: study.history(trial),
         };
         let Output { state, metrics, program, .. } =
-            match self.workbench.execute_in(states, &start, &Progress::default()) {
+            match self.workbench.execute_in(states, &start, &Arc::default()) {
                 Ok(computed) => computed,
                 Err(failure) if is_verdict(&failure) => {
                     return Ok(Some(format!("{unit}: {failure}")));

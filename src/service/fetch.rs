@@ -9,7 +9,7 @@ use crate::report::files::{write_report, write_tables};
 use crate::run::best_model::BestModel;
 use crate::run::best_state::recorded_best_states;
 use crate::run::folder::{About, FolderError, Lock, RunFolder};
-use crate::run::launch::{THIS_NODE, workbench};
+use crate::run::launch::{THIS_NODE, local_execution};
 use crate::run::open::{THE_STUDY, require_ours};
 use crate::run::recorded::{Recorded, migrate};
 use crate::run::results::{irreplaceable, write_best};
@@ -173,14 +173,14 @@ fn leave_results(
     } else if best.is_some() {
         let file = recorded.study_file(registry)?;
         let blobs = Arc::new(BlobStore::open(&folder.blobs())?);
-        let bench = Arc::new(workbench(&study.creation, &file, &facts, blobs, registry)?);
-        let members = recorded_best_states(&recorded, &bench, &warn)?;
+        let execution = local_execution(&study.creation, &file, &facts, blobs, registry)?;
+        let members = recorded_best_states(&recorded, &execution, &warn)?;
         let state = members[0].1;
         if ended {
-            let model = BestModel { study, bench: &bench, members };
+            let model = BestModel { study, execution: &execution, members };
             model.keep_scores(folder).unwrap_or_else(|error| warn(&error.to_string()));
         }
-        write_best(folder, study, &facts, state, &bench.blobs)?;
+        write_best(folder, study, &facts, state, &execution.blobs)?;
     }
     write_report(folder, &recorded.entries, study, &facts)?;
     if ended {

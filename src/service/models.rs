@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::format::nearest;
 use crate::format::text::{class_name, domain_text, numerics_text};
 use crate::run::best_state::recorded_state;
-use crate::run::launch::workbench;
+use crate::run::launch::local_execution;
 use crate::run::predict::{Answers, Input, predict, rows_for};
 use crate::run::verify::{Verdict, Verifier};
 use std::sync::Arc;
@@ -99,10 +99,10 @@ impl Service {
         recorded.bring(best.map(|best| best.state).into_iter())?;
         let (file, facts) = (recorded.study_file(&self.registry)?, recorded.facts()?);
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
-        let bench = workbench(&recorded.study.creation, &file, &facts, blobs, &self.registry)?;
-        let bench = Arc::new(bench);
-        let state = recorded_state(&recorded, &bench, TrialId(trial), &*self.warnings)?;
-        Ok(Weights { trial, state: bench.blobs.get(&state)? })
+        let execution =
+            local_execution(&recorded.study.creation, &file, &facts, blobs, &self.registry)?;
+        let state = recorded_state(&recorded, &execution, TrialId(trial), &*self.warnings)?;
+        Ok(Weights { trial, state: execution.blobs.get(&state)? })
     }
 
     /// The best model's predictions, beside the input columns named in `keep`.

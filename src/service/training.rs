@@ -218,7 +218,7 @@ async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
     let members = best_states(run, study, report).await?;
     if let Some(&(_, state)) = members.first() {
         if matches!(study.phase, Phase::Ended(_)) {
-            let model = BestModel { study, bench: &run.workbench()?, members };
+            let model = BestModel { study, execution: &run.execution()?, members };
             model.keep_scores(&run.folder).unwrap_or_else(|error| report(&error.to_string()));
         }
         results::write_best(&run.folder, study, &run.facts, state, &run.blobs)?;

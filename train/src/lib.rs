@@ -11,7 +11,10 @@
 mod cache;
 pub mod checkpoint;
 pub mod conformance;
+mod deprecated;
 pub mod device;
+#[doc(hidden)]
+pub mod executor;
 mod families;
 pub mod family;
 mod folded;

@@ -1,5 +1,8 @@
-//! Users' programs as model families: `command` and `function` here, `python` and `worker` below.
-//! `wallaby_programs` runs the processes.
+//! The parameters that a study file may give users' programs: `command` and `function` here, `python`
+//! and `worker` below.
+//!
+//! Studies run on the executors of `wallaby_programs`. The training methods here are thin wrappers
+//! around the same code, for callers of [`Family`] such as [`crate::conformance`].
 
 mod workers;
 
@@ -13,6 +16,7 @@ use wallaby_programs::checkpoint::Checkpoint;
 pub use wallaby_programs::template::quoted;
 use wallaby_programs::{Error, Job, RESUMES, trial};
 pub use wallaby_programs::{FOLDER, Hosting, is_about_program, is_inside};
+pub(crate) use workers::worker_rows;
 pub use workers::{Workers, described, described_with};
 
 const COMMAND: &str =

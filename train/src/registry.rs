@@ -14,7 +14,7 @@ use wallaby_core::value::Config;
 
 /// Families by name. Cloning shares them.
 #[derive(Clone, Default)]
-pub struct Registry(BTreeMap<&'static str, Arc<dyn Family>>);
+pub struct Registry(pub(crate) BTreeMap<&'static str, Arc<dyn Family>>);
 
 /// What a study file may say of a family.
 #[derive(Debug, Clone, PartialEq)]
@@ -64,17 +64,6 @@ impl Registry {
     pub fn without_programs(mut self) -> Self {
         self.0.retain(|_, family| family.program().is_none());
         self
-    }
-
-    /// The same with fresh program families, which check each class again.
-    pub fn with_own_programs(mut self) -> Self {
-        self.0.extend(programs().map(|family| (family.name(), family)));
-        self
-    }
-
-    /// Whether a family of this name runs programs of users.
-    pub fn is_program(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|family| family.program().is_some())
     }
 
     /// Adds a family under its own name.
@@ -135,7 +124,7 @@ impl Registry {
 }
 
 /// The families that run programs of users.
-fn programs() -> impl Iterator<Item = Arc<dyn Family>> {
+pub(crate) fn programs() -> impl Iterator<Item = Arc<dyn Family>> {
     let programs: [Arc<dyn Family>; 4] = [
         Arc::new(Program::command()),
         Arc::new(Program::function()),

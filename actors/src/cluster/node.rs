@@ -19,7 +19,8 @@ use crate::assembly::{Assembly, AssemblyArgs, ClusterSettings, Worker, WorkerArg
 use crate::blobs::BlobError;
 use crate::directory::keys;
 use crate::journal::JournalError;
-use crate::memory::{Memory, Process};
+use crate::memory::Process;
+use crate::origins::ShardReader;
 use crate::supervisor::{Activity, End, SupervisorMsg};
 use crate::unit_notes::UnitNotes;
 use crate::workbenches::MakeBench;
@@ -36,6 +37,7 @@ use tokio::sync::{mpsc, watch};
 use wallaby_core::cluster::node::{About, NodeEvent};
 use wallaby_core::cluster::{ClusterId, Life};
 use wallaby_core::ids::{Digest, NodeId};
+use wallaby_core::memory::Shares;
 use wallaby_core::resources::Capacity;
 use wallaby_links::gossip::GossipError;
 use wallaby_links::port::{Port, PortError};
@@ -97,7 +99,7 @@ pub struct ClusterNodeArgs {
     /// Makes what the units of a study work with.
     pub make_bench: Arc<MakeBench>,
     /// The folders and S3 prefixes whose shards studies may use.
-    pub data_roots: Vec<String>,
+    pub data_roots: Arc<dyn ShardReader>,
     /// What it offers to users' programs; `None` if it runs none.
     pub capacity: Option<Capacity>,
     /// What programs of users find here, such as `Python 3.11.2, torch 2.9.0`; `None` if it runs none.
@@ -105,7 +107,7 @@ pub struct ClusterNodeArgs {
     /// Where browsers find its pages; `None` if it has none.
     pub web: Option<String>,
     /// The memory that it may take.
-    pub memory: Arc<Memory>,
+    pub memory: Shares,
 }
 
 /// Why a node cannot start, or ended.

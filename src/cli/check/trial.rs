@@ -2,7 +2,7 @@
 
 use crate::cli::{report, show};
 use crate::error::Error;
-use crate::run::launch::{THIS_NODE, Understood, workbench};
+use crate::run::launch::{THIS_NODE, Understood, local_execution};
 use crate::run::recorded::facts_of;
 use crate::system::scratch::Scratch;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use wallaby_core::program::Exit;
 use wallaby_core::record::{Commit, Decision, End, Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::unit::{Failure, Unit};
-use wallaby_train::{Progress, Registry};
+use wallaby_train::Registry;
 
 const TRIAL: TrialId = TrialId(0);
 
@@ -27,9 +27,10 @@ pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Err
     let (creation, blobs) =
         (&prepared.creation, Arc::new(BlobStore::open(&scratch.join("blobs"))?));
     prepared.store(&blobs)?;
-    let mut bench = workbench(creation, &prepared.file, &facts_of(creation)?, blobs, registry)?;
-    bench.hosting.log = Some(scratch.path().to_owned());
-    bench.hosting.trace = Some(|line| show(&format!("    {line}\n")));
+    let mut execution =
+        local_execution(creation, &prepared.file, &facts_of(creation)?, blobs, registry)?;
+    execution.log_folder = Some(scratch.path().to_owned());
+    execution.hosting.trace = Some(|line| show(&format!("    {line}\n")));
     let mut study = Study::new(creation.clone());
     let config = first_config(&study)
         .ok_or_else(|| Error::Unfit("search.space has no valid configuration".to_owned()))?;
@@ -37,7 +38,7 @@ pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Err
         config.iter().filter(|(name, _)| creation.spec.search.space.domains.contains_key(*name));
     show(&format!("\n{TRIAL}: {}\n", assignments(searched)));
     record(&mut study, Record::TrialProposed { trial: TRIAL, config, from: None });
-    if let Err(failure) = train(&mut study, &bench) {
+    if let Err(failure) = train(&mut study, &execution.workbench()) {
         let log = std::fs::read(scratch.join("trial-0.txt")).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let tail = log.lines().skip(log.lines().count().saturating_sub(TAIL_LINES));
@@ -84,7 +85,7 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
             epochs: Some(epochs),
             history,
         };
-        let output = bench.execute(&start, &Progress::default())?;
+        let output = bench.execute(&start, &Arc::default())?;
         if let Some(failure) = output.failure() {
             return Err(failure.clone());
         }

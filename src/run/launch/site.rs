@@ -1,6 +1,6 @@
 //! What this machine gives a study's units: devices, memory, and a place for users' programs.
 
-use super::{program_of, source_of};
+use super::{Execution, program_of, source_of};
 use crate::error::Error;
 use crate::run::code::{self, resources};
 use crate::run::recorded::Facts;
@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::fault::Faults;
-use wallaby_actors::memory::{Memory, granted};
-use wallaby_actors::workbench::{Source, Workbench};
+use wallaby_actors::memory::granted;
+use wallaby_actors::workbench::{Source, executor_store};
 use wallaby_core::constraint::Constraint;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::Spec;
 use wallaby_programs::Machine;
+use wallaby_train::executor::{Memory, StudyData};
 use wallaby_train::{Devices, Hosting, Registry};
 
 /// The environment variable that injects faults, for tests of the real program.
@@ -49,23 +50,18 @@ impl Site {
     }
 
     /// `source` restores a missing blob.
-    pub(crate) fn workbench(
+    pub(crate) fn execution(
         &self,
         creation: &Creation,
         facts: &Facts,
         blobs: Arc<BlobStore>,
         source: Box<Source>,
         registry: &Registry,
-    ) -> Result<Workbench, Error> {
+    ) -> Result<Execution, Error> {
         let (spec, source) = (&creation.spec, Arc::<Source>::from(source));
         for model in &spec.models.0 {
             registry.of(model).map_err(|error| Error::Usage(error.to_string()))?;
         }
-        // A trial may name any family, and only a study of user code is hosted safely.
-        let families = match spec.workload().is_user_code() {
-            true => registry.clone(),
-            false => registry.clone().without_programs(),
-        };
         let faults: Faults = match std::env::var(FAULTS) {
             Ok(text) => text.parse().map_err(|error| Error::Usage(format!("{FAULTS}: {error}")))?,
             Err(_) => Faults::default(),
@@ -83,17 +79,23 @@ impl Site {
             epochs: Some(spec.budget.epochs),
             ..Hosting::default()
         };
-        Ok(Workbench {
-            families,
+        let data = StudyData {
             problem: facts.problem.clone(),
-            devices: self.devices.clone(),
-            blobs,
             manifest: creation.manifest.clone(),
-            seed: spec.seed,
-            source: Box::new(move |digest| source(digest)),
-            faults,
+            store: executor_store(&blobs),
+            source,
             memory: Arc::clone(&self.memory),
+        };
+        Ok(Execution {
+            workload: spec.workload(),
+            seed: spec.seed,
+            registry: registry.clone(),
+            devices: self.devices.clone(),
+            data: Arc::new(data),
+            blobs,
             hosting,
+            log_folder: None,
+            faults,
         })
     }
 }
@@ -109,13 +111,13 @@ fn required_metrics(spec: &Spec) -> Vec<String> {
 }
 
 /// What the trainers of a study work with on this machine alone.
-pub(crate) fn workbench(
+pub(crate) fn local_execution(
     creation: &Creation,
     file: &StudyFile,
     facts: &Facts,
     blobs: Arc<BlobStore>,
     registry: &Registry,
-) -> Result<Workbench, Error> {
+) -> Result<Execution, Error> {
     if let Some(program) = program_of(file)
         && file.data.spec.source.confined_to.is_some()
     {
@@ -124,6 +126,6 @@ pub(crate) fn workbench(
         return Err(Error::Unfit(format!("model.{program}: {why}")));
     }
     let (site, source) =
-        (Site { memory: Memory::granted(1), ..Site::local(file)? }, source_of(file, &blobs));
-    site.workbench(creation, facts, blobs, source, registry)
+        (Site { memory: Memory::new(granted(), 1), ..Site::local(file)? }, source_of(file, &blobs));
+    site.execution(creation, facts, blobs, source, registry)
 }

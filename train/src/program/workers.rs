@@ -2,17 +2,17 @@
 //! in any language. Both are trained partition by partition like any other model.
 
 use super::{FOLDER, PLACE, with_job};
-use crate::UnitError;
 use crate::family::{Family, Metrics, Trained, Unit};
 use crate::optimization::loss;
 use crate::settings::Settings;
 use crate::units::metrics;
+use crate::{Hosting, UnitError};
 use serde_json::{Value as Json, json};
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use wallaby_core::parameter::{Accepts, Parameter};
-use wallaby_data::{Partition, PartitionRows, Problem, Task};
-use wallaby_programs::worker::{self, Order};
+use wallaby_core::workload::ProgramKind;
+use wallaby_data::{Partition, PartitionRows, Problem, RowsLost, Task};
+use wallaby_programs::worker::{self, WorkerUnit};
+use wallaby_programs::{Error, Job};
 
 const CLASS: &str = "The file and name of a Python class, such as `train.py:Digits`.";
 const COMMAND: &str = "The command that starts a worker process, see docs/worker.md.";
@@ -22,95 +22,45 @@ const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 #[derive(Debug)]
 pub struct Workers {
     name: &'static str,
-    /// Code whose checkpoints were checked, and whether its models may stay loaded.
-    whole: Mutex<BTreeMap<(String, String), bool>>,
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    workers: worker::Workers,
 }
 
 impl Workers {
     /// The family `python`.
     pub fn python() -> Self {
-        Self::named("python")
+        Self::of(ProgramKind::Class)
     }
 
     /// The family `worker`.
     pub fn worker() -> Self {
-        Self::named("worker")
+        Self::of(ProgramKind::Worker)
     }
 
-    fn named(name: &'static str) -> Self {
-        Self { name, whole: Mutex::default() }
+    fn of(kind: ProgramKind) -> Self {
+        Self { name: kind.family(), workers: worker::Workers::new(kind) }
     }
 
     /// The parameter that names the code.
     fn key(&self) -> &'static str {
-        if self.name == "python" { "class" } else { "worker" }
+        self.workers.kind().setting()
     }
 
-    /// Has a process do a unit; one that fails is not asked again.
-    fn work(
+    fn call<T>(
         &self,
-        what: &str,
         unit: &Unit<'_>,
         partition: &dyn PartitionRows,
-    ) -> Result<(Metrics, Option<Vec<u8>>), UnitError> {
-        let settings = Settings(unit.config);
-        let key = (settings.word(self.key())?.to_owned(), settings.word(FOLDER)?.to_owned());
-        let (hosting, stays) = (unit.hosting, locked(&self.whole).get(&key).copied());
-        let input = hosting.checkpoints.as_ref().and_then(|it| it.input());
-        let is_new = unit.state.is_none() && input.is_none();
-        let check = what == "train" && stays.is_none() && (is_new || hosting.dataset.is_some());
-        let rows = match hosting.rows.is_some() || hosting.shards.is_some() {
-            true => Vec::new(),
-            false => {
-                gathered(partition)?.to_bytes(unit.problem.inputs.image.map(|image| image.size))
-            }
-        };
-        let order = Order {
-            kind: self.key(),
-            action: what,
-            data: described_with(unit.problem, hosting.dataset.as_ref()),
+        action: impl FnOnce(&worker::Workers, &Job<'_>, &WorkerUnit<'_>) -> Result<T, Error>,
+    ) -> Result<T, UnitError> {
+        for setting in [self.key(), FOLDER] {
+            Settings(unit.config).word(setting)?;
+        }
+        let worker_unit = WorkerUnit {
+            rows: worker_rows(unit.problem, partition, unit.hosting)?,
             unit_seed: unit.unit_seed,
             state: unit.state,
-            rows: &rows,
-            check,
-            stays: stays.unwrap_or(false),
-            // The heartbeat notices a stop.
-            progress: &|done, all| drop(unit.progress.is_at(done, all)),
+            progress: &|done, expected| unit.progress.shared().set(done, expected),
         };
-        let done = with_job(unit, |job| worker::run(job, &order))?;
-        if check {
-            locked(&self.whole).insert(key, done.stays);
-        }
-        Ok((done.metrics, done.written))
-    }
-
-    /// A score for each class, or a value, of each row.
-    fn scores(
-        &self,
-        unit: &Unit<'_>,
-        partition: &dyn PartitionRows,
-    ) -> Result<(Metrics, Vec<f32>), UnitError> {
-        let rows = partition.rows();
-        let (metrics, scores) = self.work("scores", unit, partition)?;
-        let Some(scores) = scores else { return Ok((metrics, Vec::new())) };
-        if unit.problem.task == Task::Own {
-            let reason =
-                "returned scores without a single target, expected its own metrics".to_owned();
-            return Err(UnitError::BadNetwork { family: self.name, reason });
-        }
-        let (numbers, _) = scores.as_chunks::<4>();
-        let expected = rows * unit.problem.outputs();
-        if scores.len() != 4 * expected {
-            let (found, outputs) = (scores.len() / 4, unit.problem.outputs());
-            let reason =
-                format!("returned {found} scores, expected {outputs} for each of {rows} rows");
-            return Err(UnitError::BadNetwork { family: self.name, reason });
-        }
-        Ok((metrics, numbers.iter().map(|bytes| f32::from_le_bytes(*bytes)).collect()))
+        with_job(unit, |job| action(&self.workers, job, &worker_unit))
     }
 }
 
@@ -148,18 +98,7 @@ impl Family for Workers {
     }
 
     fn train(&self, unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError> {
-        let (mut metrics, state) = self.work("train", unit, partition)?;
-        let Some(state) = state else {
-            let reason = "saves no state, expected a file where `save` is told".to_owned();
-            return Err(UnitError::BadNetwork { family: self.name, reason });
-        };
-        if metrics.contains_key("loss") {
-            // Only the code knows how many rows its own files have.
-            let reported = || metrics.get("samples").copied().filter(|it| *it > 0.0).unwrap_or(1.0);
-            let rows =
-                Some(partition.rows() as f64).filter(|it| *it > 0.0).unwrap_or_else(reported);
-            metrics.insert("rows".to_owned(), rows);
-        }
+        let (metrics, state) = self.call(unit, partition, worker::Workers::train)?;
         Ok(Trained { state, metrics })
     }
 
@@ -168,22 +107,7 @@ impl Family for Workers {
         unit: &Unit<'_>,
         partition: &dyn PartitionRows,
     ) -> Result<Metrics, UnitError> {
-        let (reported, scores) = self.scores(unit, partition)?;
-        let found = match scores.is_empty() {
-            true => reported,
-            false => metrics::of_outputs(&scores, unit.problem, partition.target()),
-        };
-        let lacking = unit.hosting.metrics.iter().find(|name| !found.contains_key(*name));
-        match lacking {
-            _ if found.values().any(|value| !value.is_finite()) => {
-                Err(UnitError::Diverged { quantity: "validation loss", steps: 0 })
-            }
-            Some(metric) => {
-                let printed = found.keys().cloned().collect::<Vec<_>>().join(", ");
-                Err(UnitError::NoReport { metric: metric.clone(), printed })
-            }
-            None => Ok(found),
-        }
+        self.call(unit, partition, worker::Workers::validate)
     }
 
     fn predict(
@@ -191,7 +115,7 @@ impl Family for Workers {
         unit: &Unit<'_>,
         partition: &dyn PartitionRows,
     ) -> Result<Vec<f32>, UnitError> {
-        let (_, mut scores) = self.scores(unit, partition)?;
+        let (_, mut scores) = self.call(unit, partition, worker::Workers::scores)?;
         if scores.is_empty() {
             return Err(UnitError::NoPrediction { family: self.name });
         }
@@ -200,8 +124,28 @@ impl Family for Workers {
     }
 }
 
+/// Describes a partition for a worker, and encodes it unless `hosting` names its files.
+pub(crate) fn worker_rows<'a>(
+    problem: &'a Problem,
+    partition: &'a dyn PartitionRows,
+    hosting: &Hosting,
+) -> Result<worker::Rows<'a>, RowsLost> {
+    let encoded = if hosting.rows.is_some() || hosting.shards.is_some() {
+        Vec::new()
+    } else {
+        gathered(partition)?.to_bytes(problem.inputs.image.map(|image| image.size))
+    };
+    Ok(worker::Rows {
+        description: described_with(problem, hosting.dataset.as_ref()),
+        count: partition.rows(),
+        outputs: (problem.task != Task::Own).then(|| problem.outputs()),
+        encoded,
+        metrics: Box::new(|scores| metrics::of_outputs(scores, problem, partition.target())),
+    })
+}
+
 /// Rows that are in no file.
-fn gathered(rows: &dyn PartitionRows) -> Result<Partition, UnitError> {
+fn gathered(rows: &dyn PartitionRows) -> Result<Partition, RowsLost> {
     let (width, steps, all) = (rows.width(), rows.steps(), (0..rows.rows()).collect::<Vec<_>>());
     let (mut numbers, mut categories, mut pixels) = (Vec::new(), Vec::new(), Vec::new());
     rows.numbers(&all, &mut |some| numbers.extend_from_slice(some))?;

@@ -109,6 +109,11 @@ impl From<wallaby_programs::Error> for UnitError {
             Error::Failed(reason) => Self::ProgramError { reason },
             Error::BadCheckpoint(why) => CheckpointError::Unreadable(why).into(),
             Error::Stopped => Self::Stopped,
+            Error::BadResult { family, reason } => Self::BadNetwork { family, reason },
+            Error::MissingMetric { metric, reported } => {
+                Self::NoReport { metric, printed: reported }
+            }
+            Error::NonFiniteValidation => Self::Diverged { quantity: "validation loss", steps: 0 },
             error => Self::Hosted(error),
         }
     }

@@ -1,11 +1,11 @@
 //! Registers shards that are under this node's data roots: files are linked, S3 objects are downloaded.
 
-use super::super::api_types::{ShardInfo, ShardsAnswer, ShardsRequest};
+use super::super::api_types::{ShardsAnswer, ShardsRequest};
 use super::answers::Refusal;
 use super::context::ApiContext;
 use super::studies::read_json;
-use crate::blobs::BlobStore;
 use crate::directory::{Listing, Presence};
+use crate::origins::ShardReader;
 use crate::scheduler::Found;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
@@ -18,7 +18,6 @@ use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 use wallaby_core::ids::{Digest, Stamp};
-use wallaby_data::shards::{self, Location, Shard};
 use wallaby_links::peers::LinkError;
 
 /// How long a request waits for its result before it is answered with `done: false`.
@@ -29,15 +28,14 @@ const ANSWER: Duration = Duration::from_secs(15);
 type Outcome = watch::Receiver<Option<Result<ShardsAnswer, String>>>;
 
 /// What a node may read, and the requests that it works on.
-#[derive(Default)]
 pub(crate) struct DataRoots {
-    roots: Vec<String>,
+    reader: Arc<dyn ShardReader>,
     jobs: Mutex<BTreeMap<Digest, Outcome>>,
 }
 
 impl DataRoots {
-    pub(crate) fn new(roots: Vec<String>) -> Self {
-        Self { roots, ..Self::default() }
+    pub(crate) fn new(reader: Arc<dyn ShardReader>) -> Self {
+        Self { reader, jobs: Mutex::default() }
     }
 }
 
@@ -50,7 +48,7 @@ pub(super) async fn register(
         return pass_on(&context, &name, body).await;
     }
     let (request, data): (ShardsRequest, _) = (read_json(&body)?, context.data_roots());
-    if !shards::is_allowed(&request.pattern, &data.roots) {
+    if !data.reader.allows(&request.pattern) {
         return Ok(Json(ShardsAnswer { done: true, ..ShardsAnswer::default() }).into_response());
     }
     let jobs = || data.jobs.lock().unwrap_or_else(PoisonError::into_inner);
@@ -58,8 +56,9 @@ pub(super) async fn register(
         let (context, (tell, outcome), key) =
             (context.clone(), watch::channel(None), Digest::of(&body));
         tokio::spawn(async move {
-            let (blobs, roots) = (context.blobs(), context.data_roots().roots.clone());
-            let result = spawn_blocking(move || answer(&request, &roots, &blobs)).await;
+            let blobs = context.blobs();
+            let reader = Arc::clone(&context.data_roots().reader);
+            let result = spawn_blocking(move || reader.register(&request, &blobs)).await;
             tell.send_replace(Some(result.map_err(|error| error.to_string()).flatten()));
             // The result of a client that has gone must not answer a later submission.
             tokio::time::sleep(POLL).await;
@@ -90,50 +89,6 @@ async fn pass_on(context: &ApiContext, name: &str, body: Bytes) -> Result<Respon
         Err(LinkError::Refused { status, words, .. }) => Err(Refusal::new(status, words)),
         Err(error) => Err(away(error.to_string())),
     }
-}
-
-fn answer(
-    request: &ShardsRequest,
-    roots: &[String],
-    blobs: &Arc<BlobStore>,
-) -> Result<ShardsAnswer, String> {
-    let listing = shards::list(&request.pattern, Some(roots))?;
-    let mut registered = BTreeMap::new();
-    for name in &request.register {
-        let shard = listing.shards.get(name).ok_or_else(|| format!("shard {name} is gone"))?;
-        registered.insert(name, hold(shard, blobs).map_err(|why| format!("shard {name}: {why}"))?);
-    }
-    let info = |shard: &Shard| {
-        let held = || shard.known_hash().map(Digest).filter(|digest| blobs.contains(digest));
-        let digest = registered.get(&shard.name).copied().or_else(held);
-        ShardInfo {
-            name: shard.name.clone(),
-            bytes: shard.bytes,
-            digest: digest.map(|it| it.to_string()),
-        }
-    };
-    let shards = listing.shards.values().map(info).collect();
-    Ok(ShardsAnswer {
-        allowed: true,
-        done: true,
-        shards,
-        matched: listing.matched.into_iter().collect(),
-    })
-}
-
-fn hold(shard: &Shard, blobs: &Arc<BlobStore>) -> Result<Digest, Box<dyn std::error::Error>> {
-    if let Location::File(_) = shard.location {
-        let (path, digest) = shard.open(None)?;
-        blobs.link(&path, Digest(digest))?;
-        return Ok(Digest(digest));
-    }
-    if let Some(digest) = shard.known_hash().map(Digest).filter(|it| blobs.renew(it).is_some()) {
-        return Ok(digest);
-    }
-    let downloads = blobs.scratch()?;
-    let (path, digest) = shard.open(Some(downloads.path()))?;
-    blobs.put_file(&path, Digest(digest))?;
-    Ok(Digest(digest))
 }
 
 /// `POST /v1/held`: the stamp of each of these blobs, if this node has it.

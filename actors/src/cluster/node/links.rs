@@ -69,7 +69,7 @@ impl Links {
         let directory = Directory::default();
         folder.me().cluster.into_iter().for_each(|cluster| directory.belong_to(cluster));
         let blobs = BlobStore::open(&folder.blobs())?.with_chunk_cache();
-        let blobs = Arc::new(blobs.with_buffers(args.memory.shares().transfers));
+        let blobs = Arc::new(blobs.with_buffers(args.memory.transfers));
         let me = folder.me();
         let (id, name, belongs) = (me.node(), me.name.clone(), me.cluster.is_some());
         let context = ApiContext::new(
@@ -148,7 +148,7 @@ fn gossip(
         (keys::NUMERICS.to_owned(), args.numerics.to_string()),
         (keys::DEVICE.to_owned(), args.device.clone()),
         (keys::VOTERS.to_owned(), args.voters.to_string()),
-        (keys::MEMORY.to_owned(), args.memory.shares().memory.to_string()),
+        (keys::MEMORY.to_owned(), args.memory.memory.to_string()),
     ]);
     values.extend(own_protocols());
     if let Some(web) = &args.web {

@@ -1,17 +1,17 @@
 //! Partitions of format 1, little-endian: `WLBP`, version `u16`, target kind `u16` (0 for classes),
 //! width `u32`, rows `u64`, the targets (`u32` or `f32`), then the features (`f32`) row by row.
 
-use crate::blobs::BlobStore;
 use std::io::Read;
 use wallaby_core::ids::Digest;
 use wallaby_data::{Partition, Target};
+use wallaby_executor::Store;
 
 const MAGIC: &[u8; 6] = b"WLBP\x01\x00";
 
 /// The rows of a blob, in memory; `None` unless it is an intact partition of format 1.
-pub(crate) fn partition(blobs: &BlobStore, digest: &Digest) -> Option<Partition> {
+pub(super) fn partition(blobs: &dyn Store, digest: Digest) -> Option<Partition> {
     let mut magic = [0; MAGIC.len()];
-    blobs.open_read(digest).ok()?.0.read_exact(&mut magic).ok()?;
+    blobs.open(digest).ok()?.read_exact(&mut magic).ok()?;
     if magic != *MAGIC {
         return None;
     }

@@ -1,0 +1,89 @@
+//! The part of a node's blob store that executors use, and what its errors mean for a unit.
+
+use std::fmt::Debug;
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use thiserror::Error;
+use wallaby_core::ids::Digest;
+use wallaby_core::unit::Failure;
+
+/// Restores a missing or corrupt data blob, from another node or from the data's source.
+pub type Source = dyn Fn(Digest) -> Result<(), String> + Send + Sync;
+
+/// Partitions, shards and checkpoints by the digest of their bytes. Every call blocks.
+pub trait Store: Debug + Send + Sync {
+    /// The length of a blob in bytes, without reading it.
+    fn size(&self, digest: Digest) -> Result<u64, StoreError>;
+
+    /// The verified bytes of a blob.
+    fn get(&self, digest: Digest) -> Result<Vec<u8>, StoreError>;
+
+    /// Streams a blob to `target`, which errors call `path`. The bytes are verified only at the end:
+    /// after an error, nothing that was written may be used.
+    fn copy_to(
+        &self,
+        digest: Digest,
+        target: &mut dyn Write,
+        path: &Path,
+    ) -> Result<(), StoreError>;
+
+    /// Streams a blob to a new file, as [`Store::copy_to`] does.
+    fn copy_to_file(&self, digest: Digest, path: &Path) -> Result<(), StoreError> {
+        let mut file = File::create(path).map_err(|error| {
+            StoreError::Broken(format!("cannot write {}: {error}", path.display()))
+        })?;
+        self.copy_to(digest, &mut file, path)
+    }
+
+    /// Stores a checkpoint. A `durable` one survives a loss of power.
+    fn put(&self, state: &[u8], durable: bool) -> Result<Digest, StoreError>;
+
+    /// Stores the first `bytes` bytes of a file as a checkpoint, in bounded memory.
+    fn put_file(&self, file: File, bytes: u64, durable: bool) -> Result<Digest, StoreError>;
+
+    /// Opens a partition for random access, without verifying it.
+    fn open(&self, digest: Digest) -> Result<File, StoreError>;
+
+    /// The read-only file of a partition or shard. It may be missing, or a link to a user's file.
+    fn path(&self, digest: Digest) -> PathBuf;
+
+    /// Removes a blob. Of a link, only the link is removed.
+    fn remove(&self, digest: Digest) -> Result<(), StoreError>;
+}
+
+/// Why a call to a [`Store`] failed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum StoreError {
+    /// The blob is missing or corrupt here; another node may have a copy.
+    #[error("{0}")]
+    Unusable(String),
+    /// The disk is full.
+    #[error("{0}")]
+    Full(String),
+    /// Any other I/O error.
+    #[error("{0}")]
+    Broken(String),
+}
+
+impl StoreError {
+    /// The failure of a unit that could not read its input checkpoint.
+    pub fn for_checkpoint(self, state: Digest) -> Failure {
+        match self {
+            Self::Unusable(detail) => Failure::StateUnusable { state, detail },
+            error => error.into(),
+        }
+    }
+}
+
+/// A study waits for a full disk, but not for a broken one.
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Full(detail) => Failure::StorageFull(detail),
+            StoreError::Unusable(detail) | StoreError::Broken(detail) => {
+                Failure::StorageBroken(detail)
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Training, scoring and validation by worker processes, and the checks of what they return.
+
+use super::{Done, Order};
+use crate::{Error, FOLDER, Job, locked};
+use serde_json::Value as Json;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use wallaby_core::seed::Seed;
+use wallaby_core::unit::Metrics;
+use wallaby_core::workload::ProgramKind;
+
+/// The rows of a unit, as far as this crate needs to know them.
+pub struct Rows<'a> {
+    /// The description of the data that the worker receives.
+    pub description: Json,
+    /// Their number; 0 if only the user's code can read them.
+    pub count: usize,
+    /// Scores per row; `None` if the data has no single target.
+    pub outputs: Option<usize>,
+    /// The partition's bytes; empty if [`crate::Hosting`] names its files.
+    pub encoded: Vec<u8>,
+    /// Computes the metrics of scores against the targets.
+    pub metrics: Box<MetricsOfScores<'a>>,
+}
+
+type MetricsOfScores<'a> = dyn Fn(&[f32]) -> Metrics + 'a;
+
+/// What a worker is given for one unit, besides the [`Job`].
+pub struct WorkerUnit<'a> {
+    /// The rows to train on or to score.
+    pub rows: Rows<'a>,
+    /// For shuffling and dropout.
+    pub unit_seed: Seed,
+    /// `None` for a new model, or if [`crate::Hosting::checkpoints`] has it.
+    pub state: Option<&'a [u8]>,
+    /// Receives rows done and rows in total.
+    pub progress: &'a dyn Fn(usize, usize),
+}
+
+/// Runs units on worker processes of one kind.
+#[derive(Debug)]
+pub struct Workers {
+    kind: ProgramKind,
+    /// Code whose checkpoints were checked, and whether its models may stay loaded.
+    checked: Mutex<BTreeMap<(String, String), bool>>,
+}
+
+impl Workers {
+    /// For classes or for workers.
+    pub fn new(kind: ProgramKind) -> Self {
+        Self { kind, checked: Mutex::default() }
+    }
+
+    /// Its kind of user code.
+    pub fn kind(&self) -> ProgramKind {
+        self.kind
+    }
+
+    /// Trains on the rows. The checkpoint is empty if [`crate::Hosting::checkpoints`] has taken it.
+    pub fn train(&self, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<(Metrics, Vec<u8>), Error> {
+        let Done { mut metrics, written, .. } = self.run("train", job, unit)?;
+        let Some(state) = written else {
+            return Err(self.bad_result("saves no state, expected a file where `save` is told"));
+        };
+        if metrics.contains_key("loss") {
+            // Only the code knows how many rows its own files have.
+            let rows = match unit.rows.count {
+                0 => metrics.get("samples").copied().filter(|rows| *rows > 0.0).unwrap_or(1.0),
+                count => count as f64,
+            };
+            metrics.insert("rows".to_owned(), rows);
+        }
+        Ok((metrics, state))
+    }
+
+    /// The reported metrics, and a score for each class, or a value, of each row. The scores are
+    /// empty if the code returns none.
+    pub fn scores(
+        &self,
+        job: &Job<'_>,
+        unit: &WorkerUnit<'_>,
+    ) -> Result<(Metrics, Vec<f32>), Error> {
+        let Done { metrics, written, .. } = self.run("scores", job, unit)?;
+        let Some(scores) = written else { return Ok((metrics, Vec::new())) };
+        let Some(outputs) = unit.rows.outputs else {
+            let reason = "returned scores without a single target, expected its own metrics";
+            return Err(self.bad_result(reason));
+        };
+        let rows = unit.rows.count;
+        if scores.len() != 4 * rows * outputs {
+            let found = scores.len() / 4;
+            return Err(self.bad_result(format!(
+                "returned {found} scores, expected {outputs} for each of {rows} rows"
+            )));
+        }
+        let (numbers, _) = scores.as_chunks::<4>();
+        Ok((metrics, numbers.iter().map(|bytes| f32::from_le_bytes(*bytes)).collect()))
+    }
+
+    /// The metrics of the scores, or those that the code reports instead.
+    pub fn validate(&self, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<Metrics, Error> {
+        let (reported, scores) = self.scores(job, unit)?;
+        let metrics = if scores.is_empty() { reported } else { (unit.rows.metrics)(&scores) };
+        if metrics.values().any(|value| !value.is_finite()) {
+            return Err(Error::NonFiniteValidation);
+        }
+        if let Some(metric) = job.hosting.metrics.iter().find(|name| !metrics.contains_key(*name)) {
+            let reported = metrics.into_keys().collect::<Vec<_>>().join(", ");
+            return Err(Error::MissingMetric { metric: metric.clone(), reported });
+        }
+        Ok(metrics)
+    }
+
+    fn run(&self, action: &str, job: &Job<'_>, unit: &WorkerUnit<'_>) -> Result<Done, Error> {
+        let hosting = job.hosting;
+        let kind = self.kind.setting();
+        let code = (job.text(kind).to_owned(), job.text(FOLDER).to_owned());
+        let stays = locked(&self.checked).get(&code).copied();
+        let input = hosting.checkpoints.as_ref().and_then(|store| store.input());
+        let is_new = unit.state.is_none() && input.is_none();
+        let check = action == "train" && stays.is_none() && (is_new || hosting.dataset.is_some());
+        let order = Order {
+            kind,
+            action,
+            data: unit.rows.description.clone(),
+            unit_seed: unit.unit_seed,
+            state: unit.state,
+            rows: &unit.rows.encoded,
+            check,
+            stays: stays.unwrap_or(false),
+            progress: unit.progress,
+        };
+        let done = super::run(job, &order)?;
+        if check {
+            locked(&self.checked).insert(code, done.stays);
+        }
+        Ok(done)
+    }
+
+    fn bad_result(&self, reason: impl Into<String>) -> Error {
+        Error::BadResult { family: self.kind.family(), reason: reason.into() }
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads users' shards under a node's data roots: files are linked, S3 objects are downloaded.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use thiserror::Error;
+use wallaby_actors::cluster::api_types::{ShardInfo, ShardsAnswer, ShardsRequest};
+use wallaby_actors::origins::ShardReader;
+use wallaby_blobs::{BlobError, BlobStore};
+use wallaby_core::cluster::Origin;
+use wallaby_core::ids::Digest;
+use wallaby_data::shards::{self, Location, Shard, full_name, is_s3};
+
+/// The folders and S3 prefixes of `node.data_roots`.
+pub(super) struct DataRoots(pub(super) Vec<String>);
+
+impl ShardReader for DataRoots {
+    fn allows(&self, pattern: &str) -> bool {
+        shards::is_allowed(pattern, &self.0)
+    }
+
+    fn register(
+        &self,
+        request: &ShardsRequest,
+        blobs: &Arc<BlobStore>,
+    ) -> Result<ShardsAnswer, String> {
+        answer(request, &self.0, blobs)
+    }
+
+    fn download(
+        &self,
+        origin: &Origin,
+        digest: Digest,
+        blobs: &Arc<BlobStore>,
+    ) -> Result<(), String> {
+        download(origin, digest, &self.0, blobs).map_err(|error| error.to_string())
+    }
+}
+
+fn answer(
+    request: &ShardsRequest,
+    roots: &[String],
+    blobs: &Arc<BlobStore>,
+) -> Result<ShardsAnswer, String> {
+    let listing = shards::list(&request.pattern, Some(roots))?;
+    let mut registered = BTreeMap::new();
+    for name in &request.register {
+        let shard = listing.shards.get(name).ok_or_else(|| format!("shard {name} is gone"))?;
+        registered.insert(name, hold(shard, blobs).map_err(|why| format!("shard {name}: {why}"))?);
+    }
+    let info = |shard: &Shard| {
+        let held = || shard.known_hash().map(Digest).filter(|digest| blobs.contains(digest));
+        let digest = registered.get(&shard.name).copied().or_else(held);
+        ShardInfo {
+            name: shard.name.clone(),
+            bytes: shard.bytes,
+            digest: digest.map(|it| it.to_string()),
+        }
+    };
+    let shards = listing.shards.values().map(info).collect();
+    Ok(ShardsAnswer {
+        allowed: true,
+        done: true,
+        shards,
+        matched: listing.matched.into_iter().collect(),
+    })
+}
+
+fn hold(shard: &Shard, blobs: &Arc<BlobStore>) -> Result<Digest, Box<dyn std::error::Error>> {
+    if let Location::File(_) = shard.location {
+        let (path, digest) = shard.open(None)?;
+        blobs.link(&path, Digest(digest))?;
+        return Ok(Digest(digest));
+    }
+    if let Some(digest) = shard.known_hash().map(Digest).filter(|it| blobs.renew(it).is_some()) {
+        return Ok(digest);
+    }
+    let downloads = blobs.scratch()?;
+    let (path, digest) = shard.open(Some(downloads.path()))?;
+    blobs.put_file(&path, Digest(digest))?;
+    Ok(Digest(digest))
+}
+
+#[derive(Debug, Error)]
+enum DownloadError {
+    #[error("{0} is not under node.data_roots")]
+    NotAllowed(String),
+    #[error("{0} no longer exists")]
+    Gone(String),
+    #[error("{0} has changed since the study started")]
+    Changed(String),
+    #[error("{address} cannot be read: {reason}")]
+    Unreadable { address: String, reason: String },
+    #[error(transparent)]
+    Store(#[from] BlobError),
+}
+
+/// Stores the object as the blob `digest`, if it still has that hash. Blocks.
+fn download(
+    origin: &Origin,
+    digest: Digest,
+    roots: &[String],
+    blobs: &Arc<BlobStore>,
+) -> Result<(), DownloadError> {
+    if blobs.contains(&digest) {
+        return Ok(());
+    }
+    let address = full_name(&origin.pattern, &origin.name);
+    if !is_s3(&origin.pattern) || !shards::is_allowed(&origin.pattern, roots) {
+        return Err(DownloadError::NotAllowed(address));
+    }
+    let unreadable =
+        |reason: String| DownloadError::Unreadable { address: address.clone(), reason };
+    let Some(object) = shards::find_object(&origin.pattern, &origin.name).map_err(unreadable)?
+    else {
+        return Err(DownloadError::Gone(address));
+    };
+    // Without this, every retry would download the changed object again.
+    if object.known_hash().is_some_and(|hash| hash != digest.0) {
+        return Err(DownloadError::Changed(address));
+    }
+    let scratch = blobs.scratch().map_err(|error| unreadable(error.to_string()))?;
+    let (path, hash) =
+        object.open(Some(scratch.path())).map_err(|error| unreadable(error.to_string()))?;
+    if hash != digest.0 {
+        return Err(DownloadError::Changed(address));
+    }
+    Ok(blobs.put_file(&path, digest)?)
+}

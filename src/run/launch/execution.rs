@@ -1,0 +1,74 @@
+//! Chooses a study's executor from its workload.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use wallaby_actors::blobs::BlobStore;
+use wallaby_actors::fault::Faults;
+use wallaby_actors::workbench::Workbench;
+use wallaby_core::workload::{ProgramKind, Workload};
+use wallaby_executor::Executor;
+use wallaby_programs::Hosting;
+use wallaby_programs::executor::{TrialExecutor, WorkerExecutor};
+use wallaby_train::executor::{FamilyExecutor, Predictor, StudyData, WorkerPredictor};
+use wallaby_train::{Devices, Registry};
+
+/// Everything that an executor of one study is built from on this machine.
+pub(crate) struct Execution {
+    pub(crate) workload: Workload,
+    pub(crate) seed: u64,
+    pub(crate) registry: Registry,
+    pub(crate) devices: Devices,
+    pub(crate) data: Arc<StudyData>,
+    pub(crate) blobs: Arc<BlobStore>,
+    pub(crate) hosting: Hosting,
+    /// Where the output of user code goes, one file per trial.
+    pub(crate) log_folder: Option<PathBuf>,
+    pub(crate) faults: Faults,
+}
+
+impl Execution {
+    /// The study's executor, with what a trainer needs besides.
+    pub(crate) fn workbench(&self) -> Workbench {
+        let hosting = self.hosting.clone();
+        let executor: Box<dyn Executor> = match self.workload.program_kind() {
+            None => Box::new(self.family_executor(hosting)),
+            Some(kind) if kind.is_process_per_trial() => {
+                Box::new(TrialExecutor::new(kind, self.seed, hosting))
+            }
+            Some(kind) => Box::new(self.worker_executor(kind, hosting)),
+        };
+        Workbench {
+            executor,
+            blobs: Arc::clone(&self.blobs),
+            manifest: self.data.manifest.clone(),
+            faults: self.faults.clone(),
+            log_folder: self.log_folder.clone(),
+        }
+    }
+
+    /// Applies the study's trained models; `None` for a command or function, which has no such model.
+    pub(crate) fn predictor(&self, hosting: Hosting) -> Option<Box<dyn Predictor>> {
+        match self.workload.program_kind() {
+            None => Some(Box::new(self.family_executor(hosting))),
+            Some(kind) if kind.is_process_per_trial() => None,
+            Some(kind) => {
+                let executor = self.worker_executor(kind, hosting);
+                Some(Box::new(WorkerPredictor { executor, data: Arc::clone(&self.data) }))
+            }
+        }
+    }
+
+    fn family_executor(&self, hosting: Hosting) -> FamilyExecutor {
+        // A trial may name any family, and only a study of user code is hosted safely.
+        let mut families = self.registry.clone();
+        if !self.workload.is_user_code() {
+            families = families.without_programs();
+        }
+        let devices = self.devices.clone();
+        FamilyExecutor { families, devices, data: Arc::clone(&self.data), seed: self.seed, hosting }
+    }
+
+    fn worker_executor(&self, kind: ProgramKind, hosting: Hosting) -> WorkerExecutor {
+        WorkerExecutor::new(kind, self.seed, hosting, self.data.clone())
+    }
+}

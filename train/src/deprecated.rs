@@ -1,0 +1,18 @@
+//! Released items that something else has superseded. Nothing in Wallaby uses them.
+
+use crate::registry::{Registry, programs};
+
+impl Registry {
+    /// The same with fresh program families, which check each class again.
+    #[deprecated(since = "0.4.0", note = "each study's executor checks its class")]
+    pub fn with_own_programs(mut self) -> Self {
+        self.0.extend(programs().map(|family| (family.name(), family)));
+        self
+    }
+
+    /// Whether a family of this name runs programs of users.
+    #[deprecated(since = "0.4.0", note = "use `Spec::workload`, or `Family::program`")]
+    pub fn is_program(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|family| family.program().is_some())
+    }
+}

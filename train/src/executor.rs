@@ -1,0 +1,13 @@
+//! What a node needs to run a study: the executor for model families, the study's data, and the memory
+//! that all studies share. Internal to Wallaby, and not covered by its compatibility promise.
+
+mod family_executor;
+mod format1;
+mod memory;
+mod predictor;
+mod study_data;
+
+pub use family_executor::FamilyExecutor;
+pub use memory::{Memory, NoRoom, Room, Rows};
+pub use predictor::{PredictError, Predictor, WorkerPredictor};
+pub use study_data::{Input, StudyData};

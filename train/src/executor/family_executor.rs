@@ -1,0 +1,211 @@
+//! Runs the units of model families in this process: the built-in ones, and users' own in Rust.
+
+use super::memory::{NoRoom, Room};
+use super::predictor::{PredictError, Predictor};
+use super::study_data::{Input, StudyData};
+use crate::{Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
+use std::sync::Arc;
+use wallaby_core::ids::{Digest, TrialId};
+use wallaby_core::program::ProgramOutput;
+use wallaby_core::seed::Seed;
+use wallaby_core::unit::{Failure, Metrics, Output, Step, Unit};
+use wallaby_core::value::Config;
+use wallaby_data::PartitionRows;
+use wallaby_executor::{Executor, Store, TrainedModel, UnitContext, rejected};
+use wallaby_programs::executor::UnitData;
+
+/// The executor of a study of model families.
+pub struct FamilyExecutor {
+    /// The families that trials may be of.
+    pub families: Registry,
+    /// Where to compute.
+    pub devices: Devices,
+    /// The study's data.
+    pub data: Arc<StudyData>,
+    /// The study's seed.
+    pub seed: u64,
+    /// For a user's family that starts a program itself.
+    pub hosting: Hosting,
+}
+
+/// A model to compute with.
+struct Model<'a> {
+    config: &'a Config,
+    state: Option<Digest>,
+    checkpoints: &'a dyn Store,
+    hosting: Hosting,
+    part: [f64; 2],
+    unit_seed: Seed,
+}
+
+/// A method of [`Family`].
+type Action<T> = fn(&dyn Family, &crate::Unit<'_>, &dyn PartitionRows) -> Result<T, UnitError>;
+
+impl FamilyExecutor {
+    /// Also returns the model's memory, which its result may still take.
+    fn call<T>(
+        &self,
+        model: Model<'_>,
+        input: Input<'_>,
+        progress: &Progress,
+        action: Action<T>,
+    ) -> Result<(Result<T, UnitError>, Room), Failure> {
+        let Model { config, state, checkpoints, mut hosting, part, unit_seed } = model;
+        let StudyData { problem, memory, .. } = &*self.data;
+        let (family, config) = self.families.of(config).map_err(|error| failure(error, None))?;
+        let folded = problem.folds.as_ref().map(|folds| Folded { family, folds });
+        let family = folded.as_ref().map_or(family, |folded| folded);
+
+        // Before anything of it is in memory.
+        let needed = family.memory(&config, problem, self.devices.kind(), input.rows());
+        let needed = needed.map_err(|error| failure(error, None))?;
+        let room = memory.room(needed, progress).map_err(|error| match error {
+            NoRoom::Never(error) => rejected(error),
+            NoRoom::Stopped(error) => failure(error, None),
+        })?;
+
+        let load = |state| checkpoints.get(state).map_err(|error| error.for_checkpoint(state));
+        let bytes = state.map(load).transpose()?;
+        let data = self.data.open_input(input, progress.shared())?;
+        data.locate(&mut hosting);
+        let unit = crate::Unit {
+            config: &config,
+            problem,
+            part,
+            trial_seed: Seed::of_trial(self.seed, TrialId(hosting.trial)),
+            unit_seed,
+            state: bytes.as_deref(),
+            partition: data.partition(),
+            cache: Some(&**memory),
+            device: self.devices.of_slot(hosting.slot),
+            progress,
+            hosting: &hosting,
+        };
+        let result = action(family, &unit, data.rows());
+        data.check_unchanged()?;
+        Ok((result, room))
+    }
+
+    fn call_model<T>(
+        &self,
+        model: TrainedModel<'_>,
+        input: Input<'_>,
+        action: Action<T>,
+    ) -> Result<Result<T, UnitError>, Failure> {
+        let model = Model {
+            config: model.config,
+            state: Some(model.state),
+            checkpoints: &*self.data.store,
+            hosting: Hosting { trial: model.trial.0, ..self.hosting.clone() },
+            part: [0.0, 1.0],
+            unit_seed: model.unit_seed(self.seed),
+        };
+        self.call(model, input, &Progress::default(), action).map(|(result, _)| result)
+    }
+
+    fn predict_by(
+        &self,
+        model: TrainedModel<'_>,
+        input: Input<'_>,
+        action: Action<Vec<f32>>,
+    ) -> Result<Vec<f32>, PredictError> {
+        self.call_model(model, input, action)?.map_err(|error| match error {
+            UnitError::NoPrediction { .. } => PredictError::Unsupported(error),
+            error => failure(error, Some(model.state)).into(),
+        })
+    }
+
+    /// Which part of its training a unit is, in epochs, if the trial visits the partitions in their
+    /// cycle. In another order a unit has the same part, so that it can be done again alone.
+    fn part(&self, unit: &Unit) -> [f64; 2] {
+        let epochs = f64::from(unit.epoch.0.saturating_sub(1));
+        let partitions = self.data.manifest.partitions.len().max(1) as u32;
+        let visited = match unit.step {
+            Step::Train(id) => (id.0 + partitions - unit.trial.0 % partitions) % partitions,
+            Step::Validate => partitions - 1,
+        };
+        [visited, visited + 1].map(|visited| epochs + f64::from(visited) / f64::from(partitions))
+    }
+}
+
+impl Executor for FamilyExecutor {
+    fn run(&self, context: &UnitContext<'_>) -> Result<Output, Failure> {
+        let attempt = &context.start.attempt;
+        let model = Model {
+            config: &context.start.config,
+            state: attempt.input,
+            checkpoints: &**context.checkpoints,
+            hosting: self.hosting.enter_slot(context),
+            part: self.part(&attempt.unit),
+            unit_seed: context.unit_seed(self.seed),
+        };
+        let input = self.data.input_of(attempt.unit.step)?;
+        let progress = Progress::sharing(context.progress);
+        let mut output = match attempt.unit.step {
+            Step::Train(_) => {
+                let train: Action<_> = |family, unit, rows| family.train_with_output(unit, rows);
+                let (result, _room) = self.call(model, input, &progress, train)?;
+                let (trained, program) = result.map_err(|error| failure(error, attempt.input))?;
+                let (state, bytes) = context.store_checkpoint(&trained.state)?;
+                let program = program.map(Box::new);
+                Output { state, bytes, metrics: trained.metrics, millis: 0, program }
+            }
+            Step::Validate => {
+                let (state, bytes) = context.validated_checkpoint()?;
+                let holding = ProgramOutput { holds_slot: true, ..ProgramOutput::default() };
+                let program = model.hosting.holds_slot().then(|| Box::new(holding));
+                let validate: Action<_> = |family, unit, rows| family.validate(unit, rows);
+                let (result, _) = self.call(model, input, &progress, validate)?;
+                let metrics = result.map_err(|error| failure(error, attempt.input))?;
+                Output { state, bytes, metrics, millis: 0, program }
+            }
+        };
+        self.data.problem.restore_metrics(&mut output.metrics);
+        Ok(output)
+    }
+
+    fn keeps_processes(&self) -> bool {
+        self.hosting.project.is_some()
+    }
+
+    fn vacate(&self, slot: u32) {
+        self.hosting.machine().vacate(slot);
+    }
+}
+
+impl Predictor for FamilyExecutor {
+    fn predict(&self, model: TrainedModel<'_>, input: Input<'_>) -> Result<Vec<f32>, PredictError> {
+        self.predict_by(model, input, |family, unit, rows| family.predict(unit, rows))
+    }
+
+    fn predict_validation(&self, model: TrainedModel<'_>) -> Result<Vec<f32>, PredictError> {
+        let input = Input::Stored(self.data.manifest.validation);
+        self.predict_by(model, input, |family, unit, rows| family.predict_validation(unit, rows))
+    }
+
+    fn evaluate(&self, model: TrainedModel<'_>, input: Input<'_>) -> Result<Metrics, Failure> {
+        let result =
+            self.call_model(model, input, |family, unit, rows| family.validate(unit, rows))?;
+        let mut metrics = result.map_err(|error| failure(error, Some(model.state)))?;
+        self.data.problem.restore_metrics(&mut metrics);
+        Ok(metrics)
+    }
+}
+
+/// What a model's error means for the study.
+fn failure(error: UnitError, input: Option<Digest>) -> Failure {
+    let detail = error.to_string();
+    match (error, input) {
+        (UnitError::Diverged { .. }, _) => Failure::Diverged(detail),
+        (UnitError::Hosted(error), _) => error.into_failure(input),
+        (UnitError::Stopped, _) => Failure::Stopped,
+        (UnitError::BadState(_), Some(state)) => Failure::StateUnusable { state, detail },
+        (UnitError::RowsLost(_), _) => Failure::DataUnusable(detail),
+        (UnitError::Device { .. }, _) => Failure::Panicked(detail),
+        (UnitError::Program { .. }, _) => Failure::Program(detail),
+        (UnitError::ProgramError { .. } | UnitError::NoReport { .. }, _) => {
+            Failure::Refused(detail)
+        }
+        _ => rejected(detail),
+    }
+}

@@ -1,0 +1,266 @@
+//! The data of a unit: a partition, or shards. What is missing or corrupt is restored from its source.
+
+use super::format1;
+use super::memory::{Memory, Rows};
+use crate::program::worker_rows;
+use std::fs::{self, File};
+use std::io::BufReader;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use wallaby_core::ids::Digest;
+use wallaby_core::record::{Blob, Manifest, Shard};
+use wallaby_core::unit::{Failure, Metrics, Step};
+use wallaby_data::{
+    OpenError, Partition, PartitionRows, Problem, Target, open_partition, raw, shards,
+};
+use wallaby_executor::{Progress, Source, Store, StoreError};
+use wallaby_programs::executor::{Dataset, UnitData};
+use wallaby_programs::{Hosting, worker};
+
+const HEARTBEAT: Duration = Duration::from_millis(200);
+
+/// The data of one study on this node.
+pub struct StudyData {
+    /// What the data asks of a model.
+    pub problem: Problem,
+    /// Which blob is which partition.
+    pub manifest: Manifest,
+    /// Partitions and checkpoints.
+    pub store: Arc<dyn Store>,
+    /// Where a damaged or missing partition can be had again.
+    pub source: Arc<Source>,
+    /// The memory of all studies.
+    pub memory: Arc<Memory>,
+}
+
+/// The data that a model is given.
+#[derive(Clone, Copy)]
+pub enum Input<'a> {
+    /// A partition in the store.
+    Stored(Blob),
+    /// Shards in the store.
+    Shards(&'a [Shard]),
+    /// Rows that are in no store, and the file of their raw form if user code reads that.
+    Given(&'a Partition, Option<&'a Path>),
+}
+
+impl Input<'_> {
+    /// The number of rows that a model in this process works on.
+    pub(super) fn rows(self) -> u64 {
+        match self {
+            Input::Stored(blob) => blob.rows,
+            Input::Shards(_) => 0,
+            Input::Given(rows, _) => rows.rows() as u64,
+        }
+    }
+}
+
+/// An [`Input`] that was verified and is ready to be read.
+pub(super) struct OpenInput<'a> {
+    data: &'a StudyData,
+    content: Content<'a>,
+}
+
+enum Content<'a> {
+    Stored { digest: Digest, rows: Rows },
+    Shards { shards: &'a [Shard], files: Vec<(String, PathBuf)>, targets: Partition },
+    Given { rows: &'a Partition, raw: Option<&'a Path> },
+}
+
+impl OpenInput<'_> {
+    /// Of shards, only the targets.
+    pub(super) fn rows(&self) -> &dyn PartitionRows {
+        match &self.content {
+            Content::Stored { rows, .. } => rows.deref(),
+            Content::Shards { targets, .. } => targets,
+            Content::Given { rows, .. } => *rows,
+        }
+    }
+
+    /// The digest, if it is a stored partition.
+    pub(super) fn partition(&self) -> Option<Digest> {
+        match self.content {
+            Content::Stored { digest, .. } => Some(digest),
+            _ => None,
+        }
+    }
+}
+
+impl UnitData for OpenInput<'_> {
+    fn locate(&self, hosting: &mut Hosting) {
+        match &self.content {
+            Content::Stored { digest, .. } => hosting.rows = Some(self.data.store.path(*digest)),
+            Content::Shards { files, .. } => hosting.shards = Some(files.clone()),
+            Content::Given { raw, .. } => {
+                hosting.shards = raw.map(|path| vec![("rows.jsonl".to_owned(), path.to_owned())]);
+            }
+        }
+    }
+
+    fn worker_rows(&self, hosting: &Hosting) -> Result<worker::Rows<'_>, Failure> {
+        worker_rows(&self.data.problem, self.rows(), hosting)
+            .map_err(|error| Failure::DataUnusable(error.to_string()))
+    }
+
+    fn check_unchanged(&self) -> Result<(), Failure> {
+        if let Content::Shards { shards, .. } = self.content {
+            for shard in shards {
+                self.data.check(shard).map_err(Failure::DataUnusable)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn restore_metrics(&self, metrics: &mut Metrics) {
+        self.data.problem.restore_metrics(metrics);
+    }
+}
+
+impl Dataset for StudyData {
+    fn open(&self, step: Step, progress: &Progress) -> Result<Box<dyn UnitData + '_>, Failure> {
+        Ok(Box::new(self.open_input(self.input_of(step)?, progress)?))
+    }
+}
+
+impl StudyData {
+    /// Where the rows are that a step works on.
+    pub(super) fn input_of(&self, step: Step) -> Result<Input<'_>, Failure> {
+        let first = self.manifest.blobs_of(step).next().copied();
+        let first = first.ok_or_else(|| Failure::DataUnusable(format!("there is no {step}")))?;
+        Ok(match &self.manifest.shards {
+            Some(shards) => Input::Shards(shards.of(step)),
+            None => Input::Stored(first),
+        })
+    }
+
+    /// The test set, if the study has one.
+    pub fn test_input(&self) -> Option<Input<'_>> {
+        let blob = self.manifest.test?;
+        Some(match &self.manifest.shards {
+            Some(shards) => Input::Shards(&shards.test),
+            None => Input::Stored(blob),
+        })
+    }
+
+    pub(super) fn open_input<'a>(
+        &'a self,
+        input: Input<'a>,
+        progress: &Progress,
+    ) -> Result<OpenInput<'a>, Failure> {
+        let content = match input {
+            Input::Stored(blob) => Content::Stored { digest: blob.digest, rows: self.rows(blob)? },
+            Input::Shards(shards) => {
+                let files = self.verified(shards, progress)?;
+                Content::Shards { shards, files, targets: self.targets(shards)? }
+            }
+            Input::Given(rows, raw) => Content::Given { rows, raw },
+        };
+        Ok(OpenInput { data: self, content })
+    }
+
+    /// The names and files of shards whose content is what the study started with.
+    fn verified(
+        &self,
+        shards: &[Shard],
+        progress: &Progress,
+    ) -> Result<Vec<(String, PathBuf)>, Failure> {
+        let verify = |shard: &Shard| {
+            if let Err(damage) = self.check(shard) {
+                tracing::warn!(damage, "restoring a shard from its source");
+                // Otherwise this node would go on offering it. A user's file is only unlinked from.
+                self.store.remove(shard.blob.digest)?;
+                let restored = (self.source)(shard.blob.digest).and_then(|()| self.check(shard));
+                restored.map_err(|_| {
+                    Failure::DataUnusable(format!("{damage}, and no intact copy was found"))
+                })?;
+            }
+            Ok((shard.name.clone(), self.store.path(shard.blob.digest)))
+        };
+        let (done, result) = mpsc::channel();
+        // Hashing a large shard is progress, not a stall.
+        std::thread::scope(|scope| {
+            scope.spawn(move || done.send(shards.iter().map(verify).collect()));
+            loop {
+                match result.recv_timeout(HEARTBEAT) {
+                    Ok(result) => return result,
+                    Err(RecvTimeoutError::Timeout) => progress.heartbeat(),
+                    Err(error) => return Err(Failure::Panicked(error.to_string())),
+                }
+            }
+        })
+    }
+
+    /// Says what is wrong with a shard.
+    fn check(&self, shard: &Shard) -> Result<(), String> {
+        let Shard { name, blob } = shard;
+        let target = fs::read_link(self.store.path(blob.digest)).ok();
+        let place = target.as_ref().map_or(String::new(), |it| format!(" ({})", it.display()));
+        let file = target.clone().unwrap_or_else(|| self.store.path(blob.digest));
+        match shards::hash(&file, target.is_none()) {
+            Ok(found) if found == blob.digest.0 => Ok(()),
+            Ok(_) => Err(format!("shard {name}{place} has changed")),
+            Err(_) if !file.exists() => Err(format!("shard {name}{place} is missing")),
+            Err(error) => Err(format!("shard {name}{place} cannot be read: {error}")),
+        }
+    }
+
+    /// What a family needs to know of shards: the targets of a raw table, and nothing of users' files.
+    fn targets(&self, shards: &[Shard]) -> Result<Partition, Failure> {
+        let target = match shards {
+            [Shard { name, blob }] if blob.rows > 0 => File::open(self.store.path(blob.digest))
+                .and_then(|file| raw::targets(BufReader::new(file), &self.problem.task))
+                .map_err(|error| Failure::DataUnusable(format!("{name}: {error}")))?,
+            _ => Target::Values(Vec::new()),
+        };
+        Ok(Partition::of_numbers(0, Vec::new(), target))
+    }
+
+    /// The rows of a part of the data; one that is damaged or gone is made again from its source.
+    ///
+    /// # Errors
+    /// The source is gone as well, or the store fails.
+    pub fn rows(&self, blob: Blob) -> Result<Rows, Failure> {
+        self.memory.rows(blob, |hold| {
+            let damage = match self.open_stored(blob.digest, hold) {
+                Ok(rows) => return Ok(rows),
+                Err(Unopened::Store(error)) => return Err(error.into()),
+                Err(Unopened::Damaged(damage)) => damage,
+            };
+            let digest = blob.digest;
+            tracing::warn!(%digest, damage, "rebuilding a partition from its source");
+            let unusable = |why: &str| Failure::DataUnusable(format!("{damage}; {why}"));
+            (self.source)(digest).map_err(|why| unusable(&why))?;
+            self.open_stored(digest, hold).map_err(|error| match error {
+                Unopened::Store(error) => error.into(),
+                Unopened::Damaged(again) => unusable(&again),
+            })
+        })
+    }
+
+    fn open_stored(&self, digest: Digest, hold: bool) -> Result<Box<dyn PartitionRows>, Unopened> {
+        let file = self.store.open(digest).map_err(|error| match error {
+            StoreError::Unusable(damage) => Unopened::Damaged(damage),
+            error => Unopened::Store(error),
+        })?;
+        open_partition(file, digest.0, hold).or_else(|error| {
+            match (format1::partition(&*self.store, digest), error) {
+                (Some(rows), _) => Ok(Box::new(rows) as Box<dyn PartitionRows>),
+                (None, OpenError::Unreadable(source)) => {
+                    let detail = format!("blob store cannot read or write {digest}: {source}");
+                    Err(Unopened::Store(StoreError::Broken(detail)))
+                }
+                (None, error) => Err(Unopened::Damaged(format!("blob {digest}: {error}"))),
+            }
+        })
+    }
+}
+
+/// Why a partition of the store cannot be opened.
+enum Unopened {
+    /// It is gone or damaged, in words: there may be another copy.
+    Damaged(String),
+    Store(StoreError),
+}
