@@ -1,26 +1,26 @@
 //! A study as the journal tells it: a fold over records and nothing else.
 //! A record that contradicts the records before it is refused and named, never half applied.
 
+mod apply;
 mod ensemble;
 mod health;
 mod outcomes;
 pub mod standings;
 mod summary;
 
+pub use apply::Contradiction;
 pub use health::Health;
 
 use crate::hop;
 use crate::ids::{Digest, Epoch, Moment, NodeId, Term, TrialId};
-use crate::policy::Population;
 use crate::program::History;
-use crate::record::{Commit, Conclusion, Creation, Decision, Entry, Pause, Record};
-use crate::spec::{Budget, Spec};
-use crate::trial::{Best, Definition, Trial};
-use crate::unit::{Failure, Step};
+use crate::record::{Conclusion, Creation, Entry, Pause, Record};
+use crate::spec::Spec;
+use crate::trial::{Best, Trial};
+use crate::unit::Step;
 use crate::value::Config;
 use standings::Standings;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use thiserror::Error;
 
 /// Where a study stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,44 +107,6 @@ pub struct Study {
     starts: Vec<u32>,
     /// What the last proposal before a change of the lag rested on. Later ones do not forget it.
     rested_on: u32,
-}
-
-/// A record that cannot follow the records before it.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Contradiction {
-    /// The journal does not begin with the study's creation, or has a second one.
-    #[error("a journal must start with a StudyCreated record and contain no other")]
-    Creation,
-    /// Terms must rise.
-    #[error("{found} started after {current}")]
-    Term {
-        /// The term in force.
-        current: Term,
-        /// The term of the record.
-        found: Term,
-    },
-    /// Trials are numbered without gaps.
-    #[error("{found} was proposed, expected {expected}")]
-    Numbering {
-        /// The next free number.
-        expected: TrialId,
-        /// The number of the record.
-        found: TrialId,
-    },
-    /// No such trial.
-    #[error("{0} does not exist")]
-    UnknownTrial(TrialId),
-    /// The record does not fit the trial's progress.
-    #[error("{what} is invalid: {why}")]
-    Progress {
-        /// The record, in words.
-        what: String,
-        /// What is wrong.
-        why: String,
-    },
-    /// The study is over.
-    #[error("the study has ended")]
-    Ended,
 }
 
 impl Study {
@@ -289,138 +251,6 @@ impl Study {
         self.active_millis.saturating_add(since)
     }
 
-    /// Applies the next record.
-    ///
-    /// # Errors
-    /// A record that contradicts those before it; the study is then unchanged.
-    pub fn apply(&mut self, entry: &Entry) -> Result<(), Contradiction> {
-        let outlives = matches!(
-            entry.record,
-            Record::TermBegan { .. }
-                | Record::BudgetChanged { .. }
-                | Record::ConfigEnqueued { .. }
-                | Record::TrialRetried { .. }
-        );
-        if matches!(self.phase, Phase::Ended(_)) && !outlives {
-            return Err(Contradiction::Ended);
-        }
-        self.apply_record(&entry.record)?;
-        self.advance_clock(entry);
-        if let Record::UnitFailed { unit, slot, failure: Failure::TrainerLost, .. } = &entry.record
-        {
-            self.note_loss(entry.at, slot.node, unit.trial);
-        }
-        Ok(())
-    }
-
-    fn note_loss(&mut self, at: Moment, node: NodeId, trial: TrialId) {
-        // This loss is counted already.
-        let suspect = self.trial(trial).is_some_and(|trial| trial.failures() > 2);
-        if self.losses.len() >= LOSSES_MAX {
-            self.losses.pop_front();
-        }
-        self.losses.push_back(Loss { at, node, trial, suspect });
-    }
-
-    fn apply_record(&mut self, record: &Record) -> Result<(), Contradiction> {
-        match record {
-            Record::StudyCreated(_) => return Err(Contradiction::Creation),
-            Record::TermBegan { term, numerics } => self.begin_term(*term, *numerics)?,
-            Record::TrialProposed { trial, config, from } => {
-                self.propose(*trial, config, *from)?;
-            }
-            Record::ConfigEnqueued { config, key } => {
-                self.idempotency_keys.extend(key);
-                self.enqueued.push_back(config.clone());
-            }
-            Record::BudgetChanged { budget, key } => {
-                self.idempotency_keys.extend(key);
-                self.change_budget(*budget);
-            }
-            Record::UnitCommitted(commit) => self.commit(commit)?,
-            Record::EpochDecided { trial, epoch, decision } => {
-                self.decide(*trial, *epoch, *decision)?
-            }
-            Record::UnitFailed { unit, fence, slot, failure, others, annotations } => {
-                let trial = self.live(unit.trial, record)?;
-                trial.fail(*unit, *fence, failure, *others);
-                if failure.may_be_the_nodes() {
-                    trial.fail_on(*unit, slot.node);
-                    self.health.failed(slot.node, *unit, failure);
-                }
-                self.annotate(*unit, annotations.as_ref());
-            }
-            Record::TrialRolledBack { trial, epoch, visited } => {
-                self.roll_back(*trial, *epoch, *visited, record)?;
-            }
-            Record::TrialEnded { trial, end } => {
-                self.live(*trial, record)?.finish(end.clone());
-                self.rank_ended(*trial);
-                self.health.trial_ended(*trial);
-                self.fails_always = self.has_only_one_error();
-            }
-            Record::TrialRetried { trial } => self.retry(*trial)?,
-            Record::StudyPaused { cause } => self.phase = Phase::Paused(cause.clone()),
-            Record::StudyResumed => self.phase = Phase::Running,
-            Record::StudyEnded { cause } => {
-                self.phase = Phase::Ended(*cause);
-                self.ended_with = self.trials.len();
-                self.unpin(Epoch(u32::MAX));
-                if *cause == Conclusion::Misread {
-                    self.discard_all_results();
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn propose(
-        &mut self,
-        id: TrialId,
-        config: &Config,
-        from: Option<(TrialId, Epoch)>,
-    ) -> Result<(), Contradiction> {
-        let expected = TrialId(self.trials.len() as u32);
-        if id != expected {
-            return Err(Contradiction::Numbering { expected, found: id });
-        }
-        let mut trial = match from {
-            None => Trial::new(id, config.clone()),
-            Some((donor, epoch)) => {
-                let pinned = self.trial(donor).map(|donor| donor.pinned.iter());
-                let state = pinned.into_iter().flatten().find(|it| it.epoch == epoch).copied();
-                let state = state.ok_or_else(|| Contradiction::Progress {
-                    what: format!("{id} after {epoch} of {donor}"),
-                    why: "that checkpoint is not pinned for cloning".to_owned(),
-                })?;
-                Trial::after(id, config.clone(), donor, state)
-            }
-        };
-        if self.creation.spec.dynamic().is_some() {
-            let mut proposed = config.clone();
-            proposed.retain(|name, _| {
-                self.creation.spec.models.0.iter().all(|it| !it.contains_key(name))
-            });
-            trial.definition = Some(
-                Definition::new(proposed, self.enqueued.front().cloned().unwrap_or_default())
-                    .into(),
-            );
-        }
-        self.trials.push(trial);
-        if from.is_none() {
-            self.wanted += u32::from(self.enqueued.pop_front().is_some());
-        }
-        if let Some(population) = Population::of(&self.creation.spec) {
-            self.unpin(population.settled(self.trials.len() as u32));
-        }
-        Ok(())
-    }
-
-    fn unpin(&mut self, through: Epoch) {
-        let pinned = self.trials.iter_mut().filter(|trial| !trial.pinned.is_empty());
-        pinned.for_each(|trial| trial.unpin(through));
-    }
-
     /// How many trials, from the first on, the proposal of `trial` rests on if it is past the design.
     pub(crate) fn rests_on(&self, trial: u32) -> u32 {
         let Spec { search, budget, .. } = &self.creation.spec;
@@ -433,134 +263,6 @@ impl Study {
         let Spec { search, budget, .. } = &self.creation.spec;
         let lag = search.lag_at(self.trials.len() as u32)?;
         Some(budget.lag.unwrap_or(lag).saturating_add(1))
-    }
-
-    /// A study that has ended goes on if the budget leaves it something to do, and so do its trials
-    /// that have come to the end of theirs.
-    fn change_budget(&mut self, budget: Budget) {
-        let (search, trials) = (&self.creation.spec.search, self.trials.len());
-        if trials > 0 && search.known.len() + trials > search.design() {
-            self.rested_on = self.rests_on(trials as u32 - 1);
-        }
-        self.creation.spec.budget = budget;
-        let population = Population::of(&self.creation.spec);
-        for trial in &mut self.trials {
-            let is_pinned = population.is_some_and(|population| population.pins(trial.epoch));
-            if trial.go_on(budget.epochs) && trial.undecided && is_pinned {
-                trial.pin();
-            }
-        }
-        let left = self.active().next().is_some() || (self.trials.len() as u64) < self.trials_max();
-        if matches!(self.phase, Phase::Ended(_)) && left {
-            (self.phase, self.fails_always) = (Phase::Running, false);
-        }
-    }
-
-    fn begin_term(&mut self, term: Term, numerics: Digest) -> Result<(), Contradiction> {
-        if term <= self.term {
-            return Err(Contradiction::Term { current: self.term, found: term });
-        }
-        self.term = term;
-        if self.numerics.last() != Some(&numerics) {
-            self.numerics.push(numerics);
-            self.numerics_since.push(self.commits);
-        }
-        Ok(())
-    }
-
-    fn commit(&mut self, commit: &Commit) -> Result<(), Contradiction> {
-        let partitions = self.partitions();
-        // Format 1 gave ties to the earlier epoch and trial, and kept only that checkpoint.
-        let loss_breaks_ties = !self.began_in_format_1();
-        let id = commit.unit.trial;
-        let trial = self.trials.get_mut(id.0 as usize).ok_or(Contradiction::UnknownTrial(id))?;
-        if let Some(why) = trial.objection(&commit.unit, partitions) {
-            return Err(Contradiction::Progress {
-                what: format!("commit of {}", commit.unit),
-                why,
-            });
-        }
-        let spec = &self.creation.spec;
-        let objective = &spec.objective;
-        trial.commit(commit, spec, loss_breaks_ties);
-        let pins = || Population::of(spec).is_some_and(|it| it.pins(commit.unit.epoch));
-        if commit.unit.step == Step::Validate && pins() {
-            trial.pin();
-        }
-        let epoch = commit.unit.epoch;
-        if commit.unit.step == Step::Validate
-            && let Some(standing) = trial.standing_at(epoch)
-        {
-            let epochs = self.standings.len().max(epoch.0 as usize);
-            self.standings.resize_with(epochs, Standings::default);
-            self.standings[epoch.0 as usize - 1].add(standing, objective.direction);
-        }
-        self.health.succeeded(commit.slot.node, commit.unit, spec.workload().keeps_slots());
-        self.other_numerics.extend(commit.numerics);
-        self.fails_always &= !self.health.has_result();
-        self.commits += 1;
-        self.compute_millis = self.compute_millis.saturating_add(commit.output.millis);
-        self.note_program_output(commit);
-        self.consider(id);
-        Ok(())
-    }
-
-    fn decide(
-        &mut self,
-        id: TrialId,
-        epoch: Epoch,
-        decision: Decision,
-    ) -> Result<(), Contradiction> {
-        let trial = self.trials.get_mut(id.0 as usize).ok_or(Contradiction::UnknownTrial(id))?;
-        if !trial.undecided || trial.epoch != epoch {
-            return Err(Contradiction::Progress {
-                what: format!("decision on {id} {epoch}"),
-                why: format!("the trial is in {} and is not waiting for a decision", trial.epoch),
-            });
-        }
-        trial.decide(decision);
-        Ok(())
-    }
-
-    fn roll_back(
-        &mut self,
-        id: TrialId,
-        epoch: Epoch,
-        visited: u32,
-        record: &Record,
-    ) -> Result<(), Contradiction> {
-        let partitions = self.partitions();
-        let trial = self.live(id, record)?;
-        if !trial.can_roll_back(epoch, visited, partitions) {
-            return Err(Contradiction::Progress {
-                what: format!("roll-back of {id} to {epoch} after {visited} partitions"),
-                why: "no checkpoint is kept for that point".to_owned(),
-            });
-        }
-        let undone = trial.results.iter().filter(|result| result.epoch >= epoch).count();
-        self.repeated_epochs += undone as u64;
-        self.remove_standings(id, epoch);
-        self.trials[id.0 as usize].roll_back(epoch, visited);
-        Ok(())
-    }
-
-    fn live(&mut self, id: TrialId, record: &Record) -> Result<&mut Trial, Contradiction> {
-        let trial = self.trials.get_mut(id.0 as usize).ok_or(Contradiction::UnknownTrial(id))?;
-        if trial.end.is_some() {
-            let what = format!("{record:?}");
-            return Err(Contradiction::Progress { what, why: "the trial has ended".to_owned() });
-        }
-        Ok(trial)
-    }
-
-    /// Adds the time since the last record, unless an interruption or a pause lies between.
-    fn advance_clock(&mut self, entry: &Entry) {
-        let fresh = matches!(entry.record, Record::TermBegan { .. } | Record::StudyResumed);
-        if let Some(last) = self.clock.filter(|_| !fresh) {
-            let elapsed = entry.at.millis_since(last);
-            self.active_millis = self.active_millis.saturating_add(elapsed);
-        }
-        self.clock = (self.phase == Phase::Running).then_some(entry.at);
     }
 }
 

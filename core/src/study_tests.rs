@@ -8,7 +8,7 @@ mod roll_back;
 
 use super::*;
 use crate::ids::PartitionId;
-use crate::record::End;
+use crate::record::{Decision, End};
 use crate::spec::Direction;
 use crate::testing::{
     committed, creation, decided, ended, epoch_of, journal, proposed, state, study, term_began,
