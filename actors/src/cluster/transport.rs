@@ -1,5 +1,6 @@
 //! Carries the journal's calls to other voters: HTTP over mutual TLS, addresses from gossip.
 
+use super::operations;
 use crate::directory::Directory;
 use crate::journal::{BoxFuture, Call, Transport, TransportError};
 use http::Method;
@@ -46,7 +47,10 @@ impl Transport for RaftLinks {
             };
             // Whoever has this number now says so: a reused address answers for another one.
             let cluster = cluster.unwrap_or_default();
-            let path = format!("/v1/raft/{}?to={}&cluster={cluster}", call_name(call), to.0);
+            let path = operations::raft_call(call_name(call))
+                .query("to", to.0)
+                .query("cluster", cluster)
+                .path;
             let address = &listing.member.address;
             let answer = peers.request(address, Method::POST, &path, body.into(), timeout).await;
             match answer {

@@ -5,6 +5,7 @@ use super::super::api_types::Hello;
 use super::super::sessions::{SessionChange, Sessions};
 use super::ClusterNodeError;
 use crate::blobs::BlobStore;
+use crate::cluster::operations;
 use crate::directory::protocols_of;
 use crate::directory::{Directory, keys};
 use crate::lead::Lead;
@@ -214,9 +215,10 @@ impl Namesakes {
 
     /// Who runs at an address. Gossip reports a namesake once, so a timeout is retried.
     async fn hello_at(&self, address: &str) -> Option<Hello> {
+        let path = operations::hello().path;
         for _ in 0..NAMESAKE_ATTEMPTS {
             let (method, body) = (http::Method::GET, Default::default());
-            match self.peers.request(address, method, "/v1/hello", body, NAMESAKE).await {
+            match self.peers.request(address, method, &path, body, NAMESAKE).await {
                 Err(LinkError::TimedOut { .. } | LinkError::Broken { .. }) => {}
                 answer => return serde_json::from_slice(&answer.ok()?.body).ok(),
             }
@@ -280,13 +282,9 @@ async fn probe(
         let directory = directory.clone();
         tokio::spawn(async move {
             let (id, life, member) = (listing.id(), listing.life(), listing.member);
-            let hello = peers.request(
-                &member.address,
-                http::Method::GET,
-                "/v1/hello",
-                Default::default(),
-                PROBE,
-            );
+            let path = operations::hello().path;
+            let hello =
+                peers.request(&member.address, http::Method::GET, &path, Default::default(), PROBE);
             let Err(LinkError::Unreachable { source, .. }) = hello.await else { return };
             // Only this says that the process is dead, and not that this node cannot ask.
             if let (ErrorKind::ConnectionRefused, Some(id)) = (source.kind(), id) {

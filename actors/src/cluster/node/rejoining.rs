@@ -6,6 +6,7 @@
 use super::ClusterNodeError;
 use super::seeds::addresses_of;
 use crate::cluster::api_types::{Hello, JournalEntries};
+use crate::cluster::operations;
 use bytes::Bytes;
 use http::Method;
 use serde::de::DeserializeOwned;
@@ -34,10 +35,10 @@ pub(super) async fn check(
     me: NodeId,
     boot: u64,
 ) -> Result<u64, ClusterNodeError> {
-    let answers = ask_seeds(peers, seeds, &format!("/v1/journals/{cluster}/{}", me.0)).await;
+    let answers = ask_seeds(peers, seeds, &operations::journal_length(cluster, me.0).path).await;
     let addresses: BTreeSet<&str> = answers.iter().filter_map(|it| it.address.as_deref()).collect();
     for address in addresses {
-        let hello: Option<Hello> = get(peers, address, "/v1/hello").await;
+        let hello: Option<Hello> = get(peers, address, &operations::hello().path).await;
         if let Some(other) = hello.filter(|it| it.id == me.0 && it.boot != boot) {
             return Err(ClusterNodeError::Copied { name: other.name, address: address.to_owned() });
         }

@@ -2,6 +2,7 @@
 
 use super::ClusterNodeError;
 use crate::cluster::api_types::Hello;
+use crate::cluster::operations;
 use crate::directory::Directory;
 use http::Method;
 use std::collections::BTreeMap;
@@ -122,11 +123,9 @@ impl Asker {
     async fn look_at(&self, seed: &str) -> Result<Seed, String> {
         let (mut refusal, mut silent) = (None, false);
         let addresses = addresses_of(seed).await;
+        let path = operations::hello().path;
         for address in &addresses {
-            match self
-                .peers
-                .request(address, Method::GET, "/v1/hello", Default::default(), ANSWER)
-                .await
+            match self.peers.request(address, Method::GET, &path, Default::default(), ANSWER).await
             {
                 Ok(answer) => match serde_json::from_slice::<Hello>(&answer.body) {
                     Ok(hello) if hello.id == self.me.0 => {}
