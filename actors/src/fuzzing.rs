@@ -3,8 +3,8 @@
 //! crate's interface.
 
 use crate::cluster::fuzzing as letters;
-use crate::exchange::fuzzing as exchange;
-use crate::journal::fuzzing as journal;
+use wallaby_blobs::exchange::fuzzing as exchange;
+use wallaby_journal::fuzzing as journal;
 
 /// What one node's post tells another's: accepted bytes are those that encoding gives.
 pub fn envelope(bytes: &[u8]) {

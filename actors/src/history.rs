@@ -1,7 +1,6 @@
 //! The history of a cluster: everything that its journal tells, folded. What a voter answers
 //! questions from, and what a leader begins with. Follows the journal of this node, whoever leads.
 
-use crate::journal::{Journal, JournalError, News, Record, Useless};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use thiserror::Error;
@@ -9,6 +8,7 @@ use tokio::sync::watch;
 use wallaby_core::cluster::{Catalog, CatalogError, ClusterRecord, StudyId, Superseded};
 use wallaby_core::ids::{Seq, Term};
 use wallaby_core::record::{DecodeError, Entry};
+use wallaby_journal::{Journal, JournalError, News, Record, Useless};
 
 /// Records that are folded at a time; readers come in between.
 const BATCH: usize = 4096;

@@ -3,7 +3,6 @@
 use crate::clock::Clock;
 use crate::directory::Directory;
 use crate::history::History;
-use crate::journal::{Journal, JournalError};
 use crate::lead::Lead;
 use crate::mail::Mail;
 use crate::scheduler::SchedulerArgs;
@@ -16,6 +15,7 @@ use tokio::task::JoinHandle;
 use wallaby_core::cluster::ClusterRecord;
 use wallaby_core::encoding::encode;
 use wallaby_core::ids::{Digest, Term};
+use wallaby_journal::{Journal, JournalError};
 
 /// How long the other voters may take to confirm a lead.
 const CONFIRM: Duration = Duration::from_secs(2);

@@ -31,8 +31,4 @@ pub mod workbench;
 mod workbenches;
 
 pub use lead::Unanswered;
-pub use wallaby_blobs as blobs;
-pub use wallaby_blobs::exchange;
-pub use wallaby_journal as journal;
-pub use wallaby_util::private;
 pub use workbenches::MakeBench;

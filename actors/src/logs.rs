@@ -1,9 +1,9 @@
 //! What programs of users have printed on this node: a folder for each study, in it a file for each trial.
 
-use crate::blobs::BlobStore;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::TrialId;
 

@@ -2,11 +2,9 @@
 //! trainers as anywhere, without a port, a secret or others to talk to.
 
 use crate::assembly::{Assembly, AssemblyArgs, Worker, WorkerArgs};
-use crate::blobs::BlobStore;
 use crate::directory::own_protocols;
 use crate::directory::{Directory, keys};
 use crate::history::History;
-use crate::journal::{Journal, JournalError};
 use crate::lead::{Lead, Unanswered};
 use crate::mail::Alone;
 use crate::scheduler::{Question, Submitted};
@@ -19,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::node::About;
 use wallaby_core::cluster::{Life, PRIORITY, StudyId};
 use wallaby_core::engine::{Event, Try};
@@ -26,6 +25,7 @@ use wallaby_core::ids::{Digest, Moment};
 use wallaby_core::record::Creation;
 use wallaby_core::resources::Capacity;
 use wallaby_core::study::Phase;
+use wallaby_journal::{Journal, JournalError};
 use wallaby_links::gossip::{Change, Member};
 
 /// What the node is called.

@@ -1,11 +1,11 @@
 //! Where a study's shards are in S3, and how a node downloads one again. The leader decides when
 //! and on which node; a node still reads only what its own data roots allow.
 
-use crate::blobs::BlobStore;
 use crate::cluster::api_types::{ShardsAnswer, ShardsRequest};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::Origin;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, Shard};

@@ -10,7 +10,6 @@ use crate::clock::Clock;
 use crate::debug_log::DebugLog;
 use crate::directory::Directory;
 use crate::history::History;
-use crate::journal::{Journal, JournalError, Leadership};
 use crate::mail::Mail;
 use crate::origins;
 use appender::{Appender, Appending, Batch};
@@ -22,6 +21,7 @@ use tokio::sync::watch;
 use wallaby_core::cluster::diary::{Author, Happening};
 use wallaby_core::cluster::{ClusterEvent, Leader, LeaderCommand, Letter, Life, News, Ticket};
 use wallaby_core::ids::{Digest, Moment, Term};
+use wallaby_journal::{Journal, JournalError, Leadership};
 
 /// How often the leader looks at the nodes; it says itself when else it wants to be woken.
 const LOOK_MILLIS: u64 = 1_000;

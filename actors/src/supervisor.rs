@@ -2,12 +2,10 @@
 //! scheduler while this node leads. Carries out what the node decides ([`Node`]), and decides
 //! nothing itself.
 
-use crate::blobs::BlobStore;
 use crate::clock::Clock;
 use crate::counters::{COPIES, COPY_BYTES, Counter, ELECTIONS_WON, HOP_BYTES, HOPS};
 use crate::debug_log::DebugLog;
 use crate::directory::Directory;
-use crate::exchange::{Exchange, FetchError, Fetched};
 use crate::lead::Lead;
 use crate::mail::Mail;
 use crate::origins::ShardReader;
@@ -21,6 +19,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
+use wallaby_blobs::BlobStore;
+use wallaby_blobs::exchange::{Exchange, FetchError, Fetched};
 use wallaby_core::cluster::node::{About, Copied, Node, NodeCommand, NodeEvent};
 use wallaby_core::cluster::{Origin, StudyId};
 use wallaby_core::engine::{Start, Try};

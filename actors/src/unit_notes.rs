@@ -6,13 +6,13 @@
 //! noted was under way when the process died: the engine counts it as a lost try of the unit.
 //! The notes need no fsync, because only the death of the process matters here.
 
-use crate::private;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use wallaby_core::cluster::StudyId;
 use wallaby_core::encoding::{Format, decode, encode};
 use wallaby_core::engine::Try;
+use wallaby_util::private;
 
 /// A folder with a file for each slot that runs a unit.
 #[derive(Debug, Clone)]

@@ -6,12 +6,12 @@ mod store;
 pub use store::executor_store;
 pub use wallaby_executor::Source;
 
-use crate::blobs::BlobStore;
 use crate::fault::Faults;
 use crate::logs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
+use wallaby_blobs::BlobStore;
 use wallaby_core::engine::Start;
 use wallaby_core::record::Manifest;
 use wallaby_core::unit::{Failure, Output};

@@ -1,9 +1,7 @@
 //! What a node's trainers work with, for each study that they serve: made when a study's first
 //! unit comes, from what the journal tells of the study.
 
-use crate::blobs::BlobStore;
 use crate::directory::Directory;
-use crate::exchange::Exchange;
 use crate::history::History;
 use crate::logs;
 use crate::workbench::{Source, Workbench};
@@ -14,6 +12,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+use wallaby_blobs::BlobStore;
+use wallaby_blobs::exchange::Exchange;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::FORMAT;

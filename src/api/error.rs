@@ -16,16 +16,16 @@ use serde::{Deserialize, Serialize};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
-use wallaby_actors::blobs::BlobError;
 use wallaby_actors::cluster::node::ClusterNodeError;
 use wallaby_actors::cluster::node::refounding::RefoundingError;
 use wallaby_actors::history::HistoryError;
-use wallaby_actors::journal::JournalError;
 use wallaby_actors::node::NodeError;
+use wallaby_blobs::BlobError;
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::record::DecodeError;
 use wallaby_core::unit::{Failure as UnitFailure, Unit};
 use wallaby_data::DataError;
+use wallaby_journal::JournalError;
 use wallaby_train::DeviceError;
 
 /// The exit codes. `wallaby --help` shows them with the texts that stand here.

@@ -6,9 +6,9 @@ use crate::error::Error;
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use wallaby_actors::private;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
+use wallaby_util::private;
 
 /// The name of the secret in a cluster's folder.
 pub(crate) const SECRET: &str = "cluster.secret";

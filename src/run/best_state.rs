@@ -6,7 +6,7 @@ use crate::run::launch::Execution;
 use crate::run::open::OpenRun;
 use crate::run::recorded::Recorded;
 use crate::run::verify::Verifier;
-use wallaby_actors::blobs::{BlobError, BlobStore};
+use wallaby_blobs::{BlobError, BlobStore};
 use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::record::Entry;
 use wallaby_core::study::Study;

@@ -11,10 +11,10 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
-use wallaby_actors::blobs::BlobStore;
-use wallaby_actors::journal::format1::ORIGINAL;
+use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_core::study::Phase;
+use wallaby_journal::format1::ORIGINAL;
 use wallaby_util::atomic_file::temporary_path;
 
 /// The folders that Wallaby makes in a run folder. Others may have put something into them.

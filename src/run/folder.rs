@@ -191,7 +191,7 @@ impl RunFolder {
             Err(TryLockError::WouldBlock) if wait_for_readers(&file) => {}
             Err(TryLockError::WouldBlock) => return Err(self.in_use(file)),
             Err(TryLockError::Error(source)) => {
-                return Err(self.trouble(wallaby_actors::private::cannot_lock(&source, "--run")));
+                return Err(self.trouble(wallaby_util::private::cannot_lock(&source, "--run")));
             }
         }
         // The number is for messages only; the lock is what counts.

@@ -16,13 +16,13 @@ use crate::study_file::{Layout, StudyFile};
 use std::path::Path;
 use std::sync::Arc;
 use wallaby_actors::MakeBench;
-use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::history::entries_of;
-use wallaby_actors::journal::{Journal, Recovery};
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::Seq;
 use wallaby_core::record::{Creation, Entry};
 use wallaby_core::study::Study;
+use wallaby_journal::{Journal, Recovery};
 use wallaby_train::Registry;
 
 /// The number of the study of a run folder.

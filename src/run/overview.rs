@@ -9,9 +9,9 @@ use crate::run::folder::{FolderError, RunFolder};
 use crate::run::recorded::Recorded;
 use std::io::ErrorKind;
 use std::path::Path;
-use wallaby_actors::journal::JournalError;
 use wallaby_core::ids::Moment;
 use wallaby_core::study::{Phase, Study};
+use wallaby_journal::JournalError;
 
 /// Where a run stands.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use crate::study_file::Layout;
 use crate::system::scratch::Scratch;
 use std::path::Path;
 use std::sync::Arc;
-use wallaby_actors::blobs::BlobStore;
+use wallaby_blobs::BlobStore;
 use wallaby_data::raw::{RawRows, Schema};
 use wallaby_data::{
     ColumnRef, DataError, DataSpec, Partition, Problem, Source, Stated, Target, Task, Unlabelled,

@@ -17,16 +17,16 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{CauseInfo, StudyInfo};
 use wallaby_actors::history::entries_of;
-use wallaby_actors::journal::{JournalError, Recovery, format1, read_journal};
-use wallaby_actors::private;
 use wallaby_core::cluster::label::Label;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, Entry, Manifest};
 use wallaby_core::study::{Contradiction, Phase, Study};
 use wallaby_data::raw::Schema;
 use wallaby_data::{Problem, Task, Transform};
+use wallaby_journal::{JournalError, Recovery, format1, read_journal};
 use wallaby_programs::project::sources::Sources;
 use wallaby_train::Registry;
+use wallaby_util::private;
 
 /// What the manifest keeps about the data, opaque to core.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

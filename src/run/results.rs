@@ -9,7 +9,7 @@ use crate::run::recorded::{Facts, facts_of};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use wallaby_actors::blobs::BlobStore;
+use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_core::models::family_of;
 use wallaby_core::study::Study;

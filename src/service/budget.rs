@@ -6,7 +6,7 @@ use crate::run::folder::RunFolder;
 use crate::run::orders;
 use crate::run::recorded::Recorded;
 use crate::study_file::{StudyFile, seconds_of};
-use wallaby_actors::blobs::BlobStore;
+use wallaby_blobs::BlobStore;
 use wallaby_core::engine::Event;
 use wallaby_core::policy::Population;
 use wallaby_core::record::Conclusion;

@@ -16,9 +16,9 @@ use crate::run::launch::{Prepared, understand_by};
 use crate::run::same_study::match_data;
 use crate::study_file::StudyFile;
 use std::sync::Arc;
-use wallaby_actors::journal::JournalError;
 use wallaby_core::spec::SamplerKind;
 use wallaby_core::study::{Phase, Study};
+use wallaby_journal::JournalError;
 
 pub(crate) enum Ensured {
     /// The study file is to be run or submitted under this name.

@@ -15,13 +15,13 @@ use crate::run::recorded::{Recorded, migrate};
 use crate::run::results::{irreplaceable, write_best};
 use std::path::Path;
 use std::sync::Arc;
-use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::history::entries_of;
-use wallaby_actors::journal::{Journal, read_journal};
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::record::Entry;
 use wallaby_core::study::Phase;
 use wallaby_journal::journal_of;
+use wallaby_journal::{Journal, read_journal};
 use wallaby_train::Registry;
 use wallaby_util::atomic_file::{self, Durability};
 

@@ -13,8 +13,8 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use wallaby_actors::private;
 use wallaby_core::ids::Digest;
+use wallaby_util::private;
 
 /// After this long, the same request counts as a new one.
 const EXPIRY: Duration = Duration::from_secs(24 * 3600);

@@ -13,7 +13,7 @@ use crate::run::launch::local_execution;
 use crate::run::predict::{Answers, Input, predict, rows_for};
 use crate::run::verify::{Verdict, Verifier};
 use std::sync::Arc;
-use wallaby_actors::blobs::BlobStore;
+use wallaby_blobs::BlobStore;
 use wallaby_core::ids::TrialId;
 use wallaby_data::ColumnRef;
 use wallaby_train::device::{DeviceError, DeviceKind, Devices, candidates};

@@ -7,7 +7,7 @@ use std::fs::{self, OpenOptions};
 use wallaby::wallaby_core::ids::{NodeId, Seq};
 use wallaby::wallaby_core::record::FORMAT;
 use wallaby::wallaby_core::seed::Seed;
-use wallaby_actors::journal::Journal;
+use wallaby_journal::Journal;
 
 /// How many places of a journal are damaged, one after the other.
 const PLACES: u64 = 40;

@@ -13,8 +13,8 @@ use wallaby::wallaby_core::record::{
 use wallaby::wallaby_core::space::{Domain, Scale};
 use wallaby::wallaby_core::unit::{Output, Step, Unit};
 use wallaby_actors::history::entries_of;
-use wallaby_actors::journal::{Journal, read_journal};
 use wallaby_journal::journal_of;
+use wallaby_journal::{Journal, read_journal};
 
 /// How large.
 #[derive(Debug, Clone, Copy)]

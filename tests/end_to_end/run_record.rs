@@ -9,7 +9,7 @@ use wallaby::wallaby_core::record::{Entry, Record};
 use wallaby::wallaby_core::study::Study;
 use wallaby::wallaby_core::unit::{Step, Unit};
 use wallaby_actors::history::entries_of;
-use wallaby_actors::journal::read_journal;
+use wallaby_journal::read_journal;
 
 /// The record of a run that nobody has open.
 pub(crate) struct RunRecord {

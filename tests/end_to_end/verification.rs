@@ -7,8 +7,8 @@ use wallaby::wallaby_core::ids::{Digest, NodeId};
 use wallaby::wallaby_core::record::{Entry, Record};
 use wallaby::wallaby_core::unit::Step;
 use wallaby_actors::history::entries_of;
-use wallaby_actors::journal::{Journal, read_journal};
 use wallaby_journal::journal_of;
+use wallaby_journal::{Journal, read_journal};
 
 /// Journals again what `change` makes of the records of a run.
 fn rewrite(sandbox: &Sandbox, run: &str, change: impl Fn(&mut Record)) {

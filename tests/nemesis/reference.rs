@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use wallaby::wallaby_core::cluster::StudyId;
 use wallaby::wallaby_core::study::Study;
 use wallaby_actors::history::entries_of;
-use wallaby_actors::journal::read_journal;
+use wallaby_journal::read_journal;
 
 /// The study of every run.
 pub(crate) const STUDY: &str = "examples/digits.toml";

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 use tempfile::TempDir;
 use wallaby::wallaby_core::ids::Digest;
-use wallaby_actors::journal::{Record, read_journal};
+use wallaby_journal::{Record, read_journal};
 
 /// How long copies and removals may take that are due at the end. What nobody seems to need is kept
 /// for a minute.

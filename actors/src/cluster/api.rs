@@ -27,8 +27,6 @@ pub(crate) use shards::DataRoots;
 use super::api_types::{AFTER_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Voter};
 use super::transport::named_call;
 use crate::directory::{Presence, keys};
-use crate::exchange;
-use crate::journal::Call;
 use answers::Refusal;
 use axum::Router;
 use axum::extract::{Path, Query, State};
@@ -39,8 +37,10 @@ use axum::routing::post;
 use binding::Responder;
 use bytes::Bytes;
 use serde::Deserialize;
+use wallaby_blobs::exchange;
 use wallaby_core::cluster::ClusterId;
 use wallaby_core::ids::NodeId;
+use wallaby_journal::Call;
 
 /// How large a call of the journal may be: 1 MiB, or one append that is larger.
 const RAFT_BYTES_MAX: usize = 64 << 20;

@@ -5,8 +5,6 @@
 //! not come back under its number. So a number is never chosen but drawn, and one whose journal is gone
 //! is given up: the node joins as a new one, and votes again when the leader wants it to.
 
-use crate::journal::format1;
-use crate::private;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -14,7 +12,9 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 use wallaby_core::cluster::ClusterId;
 use wallaby_core::ids::NodeId;
+use wallaby_journal::format1;
 use wallaby_util::atomic_file::{self, Access};
+use wallaby_util::private;
 
 /// The version of the file that this build writes, and the newest it reads.
 const FORMAT: u32 = 2;

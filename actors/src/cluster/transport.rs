@@ -2,10 +2,10 @@
 
 use super::operations;
 use crate::directory::Directory;
-use crate::journal::{BoxFuture, Call, Transport, TransportError};
 use http::Method;
 use std::time::Duration;
 use wallaby_core::ids::NodeId;
+use wallaby_journal::{BoxFuture, Call, Transport, TransportError};
 use wallaby_links::peers::{LinkError, Peers};
 
 /// The journal's way to its other members.

@@ -110,7 +110,7 @@ fn write_news(path: &Path, known: &mut Option<u64>) {
     *known = Some(taken.unwrap_or(0));
     let note = Note { taken, limit: limit(), kills: Groups::of_process().kills() };
     let text = serde_json::to_vec(&note).expect("numbers are JSON");
-    if let Err(error) = crate::private::write(path, &text) {
+    if let Err(error) = wallaby_util::private::write(path, &text) {
         tracing::debug!(%error, "cannot record the memory usage of this process");
     }
 }

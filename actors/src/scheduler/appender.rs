@@ -3,13 +3,13 @@
 
 use super::SchedulerMsg;
 use crate::directory::Directory;
-use crate::journal::Journal;
 use ractor::ActorRef;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use wallaby_core::cluster::{ClusterRecord, Ticket};
 use wallaby_core::encoding::encode;
 use wallaby_core::ids::Term;
+use wallaby_journal::Journal;
 
 /// Records that become durable together.
 pub(super) struct Batch {

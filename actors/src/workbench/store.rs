@@ -1,10 +1,10 @@
 //! The blob store as executors see it.
 
-use crate::blobs::{BlobError, BlobStore};
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wallaby_blobs::{BlobError, BlobStore};
 use wallaby_core::ids::Digest;
 use wallaby_executor::{Store, StoreError};
 

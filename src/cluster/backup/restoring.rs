@@ -8,8 +8,8 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 use tar::{Archive, Entry};
-use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::cluster::node::refounding::{Founder, Refounding};
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::Members;
 use wallaby_core::ids::{Digest, Moment};
 

@@ -15,7 +15,7 @@ use std::io::{ErrorKind, Read};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
-use wallaby_actors::exchange::file_body;
+use wallaby_blobs::exchange::file_body;
 use wallaby_links::peers::{Answer, LinkError, Peers};
 use wallaby_links::protocol::{OLDEST_HEADER, Protocols, negotiate};
 use wallaby_links::secret::Secret;

@@ -8,8 +8,8 @@ use http::StatusCode;
 use http_body_util::BodyExt;
 use std::sync::Arc;
 use tokio::time::timeout;
-use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::cluster::operations;
+use wallaby_blobs::BlobStore;
 use wallaby_core::ids::Digest;
 use wallaby_links::peers::LinkError;
 

@@ -11,7 +11,7 @@ use crate::study_file::StudyFile;
 use crate::system::scratch::Scratch;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
-use wallaby_actors::blobs::BlobStore;
+use wallaby_blobs::BlobStore;
 use wallaby_core::models::Models;
 use wallaby_core::record::Creation;
 use wallaby_programs::FOLDER;

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use wallaby_actors::blobs::BlobStore;
 use wallaby_actors::fault::Faults;
 use wallaby_actors::workbench::Workbench;
+use wallaby_blobs::BlobStore;
 use wallaby_core::workload::{ProgramKind, Workload};
 use wallaby_executor::Executor;
 use wallaby_programs::Hosting;

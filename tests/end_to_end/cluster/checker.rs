@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wallaby::wallaby_core::ids::Digest;
 use wallaby::wallaby_core::record::Entry;
 use wallaby::wallaby_core::study::Study;
-use wallaby_actors::journal::Record;
+use wallaby_journal::Record;
 
 /// What is left of a cluster.
 pub(crate) struct Evidence {

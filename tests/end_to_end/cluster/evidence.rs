@@ -13,7 +13,7 @@ use std::time::Duration;
 use wallaby::wallaby_core::ids::Digest;
 use wallaby::wallaby_core::study::Study;
 use wallaby_actors::cluster::api_types::StudyPhase;
-use wallaby_actors::journal::{Record, read_journal};
+use wallaby_journal::{Record, read_journal};
 
 /// How long a study may take to its end.
 const END: Duration = Duration::from_secs(120);

@@ -4,7 +4,7 @@ use super::harness::Layout;
 use super::reference::Plot;
 use super::waiting::DEADLINE;
 use wallaby_actors::cluster::api_types::StudyPhase;
-use wallaby_actors::journal::read_journal;
+use wallaby_journal::read_journal;
 
 const PROTOCOLS: &str = "WALLABY_PROTOCOLS";
 

@@ -4,7 +4,7 @@ use super::{FORMATS, assert_continued, assert_whole, json, succeed, unpack, unpa
 use crate::raw_data::python;
 use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
-use wallaby_actors::journal::read_journal;
+use wallaby_journal::read_journal;
 
 fn reads_resumes_and_extends(format: u16, study: &str) {
     continues(&unpack(format), format, study, 6);

@@ -3,7 +3,6 @@
 
 use super::answers::Refusal;
 use super::context::ApiContext;
-use crate::journal::{Export, JournalError};
 use crate::pieces::Pieces;
 use axum::body::Body;
 use axum::extract::State;
@@ -11,6 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use tokio::sync::mpsc;
+use wallaby_journal::{Export, JournalError};
 
 /// How many pieces are read ahead.
 const PIECES_MAX: usize = 2;

@@ -2,17 +2,17 @@
 
 use super::answers::Refusal;
 use super::shards::DataRoots;
-use crate::blobs::BlobStore;
 use crate::directory::{Directory, Listing, Presence, keys};
 use crate::history::History;
-use crate::journal::{Journal, Leadership};
 use crate::lead::{Lead, Unanswered};
 use crate::scheduler::Question;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::ClusterId;
 use wallaby_core::ids::NodeId;
+use wallaby_journal::{Journal, Leadership};
 use wallaby_links::peers::Peers;
 
 /// How often it is looked for a leader.

@@ -7,7 +7,6 @@ use super::binding::JsonBody;
 use super::context::ApiContext;
 use super::nodes::{require_majority_without, state_of};
 use crate::directory::{Listing, Presence};
-use crate::journal::Leadership;
 use crate::scheduler::Question;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -15,6 +14,7 @@ use axum::response::Json;
 use std::collections::BTreeSet;
 use wallaby_core::cluster::{MemberOrder, Members, is_voters};
 use wallaby_core::ids::NodeId;
+use wallaby_journal::Leadership;
 
 pub(super) async fn list(State(context): State<ApiContext>) -> Result<Json<MembersInfo>, Refusal> {
     let (members, now) = known(&context)?;

@@ -4,7 +4,6 @@
 use super::super::api_types::Hello;
 use super::super::sessions::{SessionChange, Sessions};
 use super::ClusterNodeError;
-use crate::blobs::BlobStore;
 use crate::cluster::operations;
 use crate::directory::protocols_of;
 use crate::directory::{Directory, keys};
@@ -17,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::MissedTickBehavior;
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::Life;
 use wallaby_core::ids::NodeId;
 use wallaby_links::gossip::{Change, Gossip, Member};

@@ -10,12 +10,12 @@ use crate::cluster::api::ApiContext;
 use crate::cluster::transport::RaftLinks;
 use crate::directory::{Directory, Listing, Presence, keys};
 use crate::history::{History, HistoryError};
-use crate::journal::{Journal, JournalError};
 use crate::lead::Lead;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use wallaby_core::cluster::{Belonging, ClusterId};
+use wallaby_journal::{Journal, JournalError};
 use wallaby_links::peers::Peers;
 
 /// For how long nobody must lead before a node goes over to a cluster that continues its own.

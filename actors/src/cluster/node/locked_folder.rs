@@ -2,11 +2,11 @@
 
 use super::ClusterNodeError;
 use crate::cluster::identity::{Identity, IdentityError};
-use crate::journal::format1;
-use crate::private;
-use crate::private::cannot_lock;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
+use wallaby_journal::format1;
+use wallaby_util::private;
+use wallaby_util::private::cannot_lock;
 
 /// What stands for a number in the path of a folder that many nodes are started with.
 const NUMBER: &str = "{n}";

@@ -4,16 +4,16 @@
 
 use super::locked_folder::LockedFolder;
 use super::{ClusterNodeError, boot};
-use crate::blobs::BlobStore;
 use crate::cluster::identity::Identity;
-use crate::journal::{Journal, JournalError, raise_term, read_written};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thiserror::Error;
+use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::{ClusterId, ClusterRecord, Members};
 use wallaby_core::ids::Term;
+use wallaby_journal::{Journal, JournalError, raise_term, read_written};
 use wallaby_util::atomic_file::{self, Durability};
 
 /// The journal's name in the data folder.
@@ -233,8 +233,8 @@ fn trouble(path: &Path, source: io::Error) -> ClusterNodeError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::journal::read_journal;
     use wallaby_core::ids::Seq;
+    use wallaby_journal::read_journal;
 
     fn founder(data: &Path) -> Founder<'_> {
         Founder { data, name: "b", secret: "c" }

@@ -5,7 +5,6 @@
 use super::gossiping::{Death, Values};
 use crate::directory::{Directory, Listing, Presence, keys};
 use crate::history::History;
-use crate::journal::{Journal, JournalError, Leadership};
 use crate::lead::Lead;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,6 +13,7 @@ use tokio::task::JoinHandle;
 use wallaby_core::cluster::{Belonging, ClusterId, ClusterRecord, Polls, Seen, VoterChange};
 use wallaby_core::encoding::encode;
 use wallaby_core::ids::NodeId;
+use wallaby_journal::{Journal, JournalError, Leadership};
 
 /// How often a leader looks whether the voters are those that should vote.
 const LOOK: Duration = Duration::from_millis(250);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use wallaby::wallaby_core::cluster::{Catalog, ClusterRecord};
 use wallaby::wallaby_core::ids::Seq;
 use wallaby::wallaby_core::record::Entry;
-use wallaby_actors::journal::Record;
+use wallaby_journal::Record;
 
 pub(super) fn check(evidence: &Evidence, wrong: &mut Vec<String>) {
     let end = |records: &[Record]| records.last().map(|(seq, _)| *seq);
