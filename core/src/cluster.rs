@@ -1,9 +1,9 @@
-//! The deciding half of a cluster: several studies under one leader, on nodes that come and go.
+//! The cluster's state machines: several studies under one leader, on nodes that join and leave.
 //!
-//! The [`Coordinator`] owns an engine for each study and everything they share: which nodes there
-//! are, which blobs lie where, who gets the next slot. Like an engine it takes events, answers
-//! with commands, and never reads a clock. The [`Catalog`] is the fold over the cluster's journal,
-//! which every voter keeps; a new coordinator is made from it.
+//! The [`Coordinator`] owns one engine per study and the state they share: the live nodes, the
+//! location of each blob, and the allocation of slots. Like an engine, it takes events, emits
+//! commands, and never reads a clock. The [`Catalog`] is the fold over the cluster's journal. Every
+//! voter keeps one, and a new coordinator starts from it.
 
 mod catalog;
 mod cause;

@@ -1,6 +1,6 @@
-//! Comparisons that a configuration or a result must satisfy, as people write them:
-//! `batch_size * 4 <= width`, `accuracy >= 0.9 and size < 1e6`. Says not only whether one holds, but
-//! by how much it does not.
+//! Constraints on a configuration or a result, such as `batch_size * 4 <= width` or
+//! `accuracy >= 0.9 and size < 1e6`. Evaluates whether a constraint holds, and the size of its
+//! violation.
 
 mod reader;
 
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use thiserror::Error;
 
-/// How long a constraint may be, in letters.
+/// The maximum length of a constraint, in characters.
 pub const LENGTH_MAX: usize = 500;
 
 /// A comparison, or several joined by `and` and `or`.
@@ -23,17 +23,17 @@ pub struct Constraint {
     test: Test,
 }
 
-/// A text that is no constraint.
+/// A syntax error in a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("expected {expected} at {found:?}")]
 pub struct NoConstraint {
-    /// What should have stood there.
+    /// What the parser expected.
     pub expected: &'static str,
-    /// What stands there, up to the end.
+    /// The rest of the input, from the position of the error.
     pub found: String,
 }
 
-/// What can be true or false.
+/// A boolean expression.
 #[derive(Debug, Clone, PartialEq)]
 enum Test {
     All(Vec<Test>),
@@ -41,7 +41,7 @@ enum Test {
     Compare(Term, Comparison, Term),
 }
 
-/// How two values compare.
+/// A comparison operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Comparison {
     Less,
@@ -52,7 +52,7 @@ enum Comparison {
     Greater,
 }
 
-/// What has a value.
+/// An arithmetic expression.
 #[derive(Debug, Clone, PartialEq)]
 enum Term {
     Name(String),
@@ -61,11 +61,11 @@ enum Term {
     Difference(Box<Term>, Box<Term>),
     Product(Box<Term>, Box<Term>),
     Quotient(Box<Term>, Box<Term>),
-    /// Of the elements of a list.
+    /// An aggregate over the elements of a list.
     Of(Summary, Box<Term>),
 }
 
-/// What can be said of a list in one number.
+/// A function that reduces a list to one number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Summary {
     Length,
@@ -75,10 +75,10 @@ enum Summary {
 }
 
 impl Constraint {
-    /// Reads a constraint.
+    /// Parses a constraint.
     ///
     /// # Errors
-    /// Says what was expected where.
+    /// A syntax error, with its position and what was expected there.
     pub fn parse(text: &str) -> Result<Self, NoConstraint> {
         if text.chars().count() > LENGTH_MAX {
             let found = text.chars().take(20).collect();
@@ -88,19 +88,19 @@ impl Constraint {
         Ok(Self { text: text.trim().to_owned(), test })
     }
 
-    /// The names that stand in it.
+    /// The variable names that it refers to.
     pub fn names(&self) -> BTreeSet<&str> {
         let mut names = BTreeSet::new();
         self.test.collect_names(&mut names);
         names
     }
 
-    /// Whether it holds. It does if it says something of what is not there.
+    /// Whether it holds. A comparison that refers to a missing value holds.
     pub fn holds(&self, value_of: &impl Fn(&str) -> Option<Value>) -> bool {
         self.violation(value_of) == 0.0
     }
 
-    /// By how much it does not hold: 0 if it does, infinite if that cannot be told.
+    /// The size of the violation: 0 if the constraint holds, infinite if it cannot be quantified.
     pub fn violation(&self, value_of: &impl Fn(&str) -> Option<Value>) -> f64 {
         self.test.violation(value_of)
     }
@@ -155,7 +155,7 @@ impl Comparison {
             Comparison::AtLeast => (a >= b, b - a),
             Comparison::Greater => (a > b, b - a),
         };
-        // What fails by nothing fails all the same.
+        // A strict comparison can fail with zero excess, which must still count as a violation.
         if holds {
             0.0
         } else if excess.is_nan() {
@@ -184,7 +184,7 @@ impl Term {
         }
     }
 
-    /// `None` if something is not there.
+    /// `None` if a variable is missing.
     fn value(&self, value_of: &impl Fn(&str) -> Option<Value>) -> Option<Value> {
         let number = |term: &Term| {
             let value = term.value(value_of)?;
@@ -203,7 +203,7 @@ impl Term {
 }
 
 impl Summary {
-    /// A number is a list of one.
+    /// A scalar is treated as a list of one element.
     fn of(self, value: &Value) -> f64 {
         let items = value.as_list().unwrap_or(std::slice::from_ref(value));
         let numbers = items.iter().map(|item| item.as_f64().unwrap_or(f64::NAN));

@@ -1,10 +1,10 @@
-//! What falls due by time alone: each thing at most once, the earliest first.
-//! Whoever waits for time asks for [`Deadlines::next`] and sleeps until then.
+//! A timer queue with at most one deadline for each key, ordered earliest first. The caller sleeps
+//! until [`Deadlines::next`].
 
 use crate::ids::Moment;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Things and the moments at which they fall due.
+/// Keys and their deadlines.
 #[derive(Debug, Clone)]
 pub(crate) struct Deadlines<K> {
     moments: BTreeMap<K, Moment>,
@@ -18,21 +18,21 @@ impl<K> Default for Deadlines<K> {
 }
 
 impl<K: Copy + Ord> Deadlines<K> {
-    /// `key` falls due at `at`, whatever was known of it.
+    /// Sets or replaces the deadline of `key`.
     pub(crate) fn set(&mut self, key: K, at: Moment) {
         self.remove(&key);
         self.moments.insert(key, at);
         self.order.insert((at, key));
     }
 
-    /// `key` no longer falls due; when it would have.
+    /// Removes and returns the deadline of `key`.
     pub(crate) fn remove(&mut self, key: &K) -> Option<Moment> {
         let at = self.moments.remove(key)?;
         self.order.remove(&(at, *key));
         Some(at)
     }
 
-    /// Those from `first` to `last` no longer fall due of which that is `so`.
+    /// Removes the keys from `first` to `last`, inclusive, that match the predicate.
     pub(crate) fn remove_between(&mut self, first: K, last: K, so: impl Fn(&K) -> bool) {
         let found: Vec<K> = self.between(first, last).filter(|key| so(key)).copied().collect();
         for key in found {
@@ -40,34 +40,34 @@ impl<K: Copy + Ord> Deadlines<K> {
         }
     }
 
-    /// When `key` falls due.
+    /// The deadline of `key`.
     pub(crate) fn get(&self, key: &K) -> Option<Moment> {
         self.moments.get(key).copied()
     }
 
-    /// Whether `key` falls due at some time.
+    /// Whether `key` has a deadline.
     pub(crate) fn contains(&self, key: &K) -> bool {
         self.moments.contains_key(key)
     }
 
-    /// When the first of them falls due.
+    /// The earliest deadline.
     pub(crate) fn next(&self) -> Option<Moment> {
         self.order.first().map(|(at, _)| *at)
     }
 
-    /// Takes the first one that is due by `now`.
+    /// Removes and returns the earliest key that is due by `now`.
     pub(crate) fn pop_due(&mut self, now: Moment) -> Option<K> {
         let (_, key) = self.order.first().copied().filter(|(at, _)| *at <= now)?;
         self.remove(&key);
         Some(key)
     }
 
-    /// All keys, in their own order.
+    /// All keys, in key order.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
         self.moments.keys()
     }
 
-    /// The keys from `first` to `last`, in their own order.
+    /// The keys from `first` to `last`, inclusive, in key order.
     pub(crate) fn between(&self, first: K, last: K) -> impl Iterator<Item = &K> {
         self.moments.range(first..=last).map(|(key, _)| key)
     }

@@ -1,10 +1,10 @@
-//! The engine: the deciding half of a leader. Takes one event at a time and answers with commands.
+//! The engine: the leader's decision logic for one study. Handles one event at a time and emits
+//! commands.
 //!
-//! It owns the study (a fold over the records it has decided), the view of the cluster and the
-//! assignments under way. It never reads a clock and never waits: a record takes effect on the
-//! study when it is decided, but nothing that follows from it is started before the journal says
-//! that it is durable. An engine that loses its leadership is thrown away; its successor is made
-//! from the journal.
+//! It owns the study (a fold over the records it has decided), the cluster view and the running
+//! assignments. It never reads a clock and never blocks. A record is applied to the study as soon
+//! as it is decided, but nothing that depends on it starts before the journal reports it durable.
+//! An engine that loses leadership is dropped; its successor is rebuilt from the journal.
 
 mod admission;
 mod backups;
@@ -70,8 +70,8 @@ use std::collections::{BTreeMap, VecDeque};
 use suggestions::Suggestions;
 use under_way::UnderWay;
 
-/// How long units under way may take to let a study pause, in milliseconds. Longer ones are stopped
-/// and done again when it goes on.
+/// How long a pause waits for running units, in milliseconds. Units that take longer are stopped,
+/// and rerun when the study resumes.
 pub const PAUSE_MILLIS_MAX: u64 = 60_000;
 
 /// The engine of one study under one term.
@@ -90,7 +90,7 @@ pub struct Engine {
     /// Why a node could not read the shards of a step, for the message if the study pauses.
     unreadable: BTreeMap<Step, String>,
     downloads: DownloadStatus,
-    /// Attempts that were given up with their node, and that no later attempt has superseded.
+    /// Attempts that were lost with their node, and that no later attempt has superseded.
     orphans: BTreeMap<TrialId, Try>,
     backups: Backups,
     confirmations: Confirmations,
@@ -105,25 +105,25 @@ pub struct Engine {
     planner: Planner,
     costs: Costs,
     deaths: Deaths,
-    /// When the study got on last.
+    /// When the study last made progress.
     progressed: Moment,
     checkpoints: Checkpoints,
     full: FullNodes,
-    /// The sampler has nothing left.
+    /// The sampler has no more configurations.
     exhausted: bool,
-    /// Others may have waited for what has come since they were looked at.
+    /// Results have arrived since the trials that wait for a policy decision were last checked.
     results_are_new: bool,
-    /// The next trial rests on results that are missing.
+    /// The next proposal depends on results that have not arrived.
     awaits_results: bool,
-    /// A pause is wanted as soon as the units under way are done.
+    /// A requested pause, which takes effect once the running units have finished.
     pausing: Option<Pause>,
-    /// Until when units under way may take to let the study pause.
+    /// When the pending pause stops waiting for running units.
     pause_ends: Option<Moment>,
-    /// Somebody wants the study to end.
+    /// Cancellation has been requested.
     cancelled: bool,
-    /// What others leave to this study.
+    /// The limits that the coordinator sets, because other studies share the cluster.
     bounds: Bounds,
-    /// Since when nothing runs although trials are under way.
+    /// Since when no unit has run although trials are active.
     stalled: Option<Moment>,
     resting: bool,
     commands: VecDeque<Command>,
@@ -176,8 +176,8 @@ impl Engine {
             commands: VecDeque::new(),
             violation: None,
         };
-        // First of all, so that nothing starts before it is durable that this leader leads, and
-        // trainers have time to say what they run.
+        // The first record: nothing starts before this leadership is durable, which also gives
+        // trainers time to report their running units.
         engine.record(Record::TermBegan { term, numerics });
         let active: Vec<TrialId> = engine.study.active().map(|trial| trial.id).collect();
         active.into_iter().for_each(|trial| engine.make_ready(trial));
@@ -186,7 +186,7 @@ impl Engine {
         engine
     }
 
-    /// Takes in an event. `now` never runs backwards.
+    /// Handles an event. The engine's clock never runs backwards, even if `now` does.
     pub fn handle(&mut self, now: Moment, event: Event) {
         self.now = self.now.max(now);
         self.audit(|auditor| auditor.observe_event(&event));
@@ -202,9 +202,8 @@ impl Engine {
         Some(command)
     }
 
-    /// The next moment at which something may change although nothing happens. Whoever drives the
-    /// engine tells it [`Event::Ticked`] then, or soon after; before, that has no effect. `None` if
-    /// only events can change anything.
+    /// The next timer deadline. The driver must deliver [`Event::Ticked`] then or soon after; an
+    /// earlier tick has no effect. `None` if no timer is pending.
     pub fn wake_at(&self) -> Option<Moment> {
         let always =
             [self.running.next_silent(), self.full.next(), self.pause_ends, self.timeouts.next()];
@@ -235,22 +234,22 @@ impl Engine {
         &self.view
     }
 
-    /// The units under way.
+    /// The running units.
     pub fn running(&self) -> impl Iterator<Item = &Try> {
         self.running.all().map(|assignment| &assignment.attempt)
     }
 
-    /// How many units are under way.
+    /// The number of running units.
     pub fn running_len(&self) -> usize {
         self.running.len()
     }
 
-    /// The unit under way on a slot.
+    /// The unit that is running on a slot.
     pub fn running_on(&self, slot: SlotId) -> Option<&Try> {
         self.running.get(slot).map(|assignment| &assignment.attempt)
     }
 
-    /// The units under way, by slot, each with the moment at which it was assigned.
+    /// The running units, ordered by slot, each with the time of its assignment.
     pub fn running_since(&self) -> impl Iterator<Item = (&Try, Moment)> {
         self.running.all().map(|assignment| (&assignment.attempt, assignment.started))
     }
@@ -303,7 +302,7 @@ impl Engine {
         self.release_states();
     }
 
-    /// Lets go of the checkpoints that nobody needs as the journal tells.
+    /// Releases the checkpoints that are no longer needed according to the durable records.
     fn release_states(&mut self) {
         while let Some(state) = self.checkpoints.pop_released(|seq| self.records.is_durable(seq)) {
             self.commands.push_back(Command::ReleaseState(state));
@@ -390,7 +389,7 @@ impl Engine {
         }
     }
 
-    /// The trials from whose states others may go on.
+    /// The trials with pinned checkpoints, from which PBT successors may start.
     fn pinned(&self) -> Vec<TrialId> {
         if Population::of(&self.study.creation.spec).is_none() {
             return Vec::new();
@@ -410,7 +409,7 @@ impl Engine {
         self.commands.extend(self.records.take());
     }
 
-    /// Checks the seven invariants, at every step. The first violation stays.
+    /// Checks the seven invariants at every step. Keeps the first violation.
     fn audit(&mut self, check: impl FnOnce(&mut Auditor) -> Result<(), Violation>) {
         let outcome = check(&mut self.auditor);
         if let (None, Err(violation)) = (&self.violation, outcome) {

@@ -1,4 +1,4 @@
-//! The engine in the manner of a script: one event in, and the whole list of commands compared.
+//! Scripted tests of the engine: deliver one event, and compare the whole list of commands.
 //! Every event of every test also checks the invariants and replays the journal written so far.
 
 #[path = "engine_tests/admission.rs"]
@@ -38,19 +38,19 @@ use crate::trouble::Others;
 use crate::unit::{Failure, Output, Step, Unit};
 use leader::Leader;
 
-/// Records as an `Append` of time `millis`, the first of them at place `first`.
+/// An `Append` of records at time `millis`, starting at sequence number `first`.
 fn append(first: u64, millis: u64, records: impl IntoIterator<Item = Record>) -> Command {
     let entry = |record| Entry { at: Moment(millis), record };
     Command::Append { first: Seq(first), entries: records.into_iter().map(entry).collect() }
 }
 
-/// The order to start a unit from the untrained state.
+/// The command to start a unit from an untrained model.
 fn begin(slot: SlotId, unit: Unit, fence: Fence) -> Command {
     let attempt = attempt(slot, unit, fence, None);
     start_of(attempt, None)
 }
 
-/// The order to start a unit from `input`, which is on node `source`.
+/// The command to start a unit from the checkpoint `input`, which is on node `source`.
 fn go_on(slot: SlotId, unit: Unit, fence: Fence, input: Digest, source: u64) -> Command {
     let attempt = attempt(slot, unit, fence, Some(input));
     start_of(attempt, Some(NodeId(source)))
@@ -61,7 +61,7 @@ fn start_of(attempt: Try, source: Option<NodeId>) -> Command {
     Command::StartUnit(Start { attempt, source, config, closes_epoch, epochs: None, history: None })
 }
 
-/// The same order, for the last partition of an epoch.
+/// The same command, for the last partition of an epoch.
 fn closing(command: Command) -> Command {
     match command {
         Command::StartUnit(start) => Command::StartUnit(Start { closes_epoch: true, ..start }),
@@ -69,7 +69,7 @@ fn closing(command: Command) -> Command {
     }
 }
 
-/// The record of a result that counts.
+/// The record of an accepted result.
 fn commit(attempt: Try, started: u64, output: Output) -> Record {
     let Try { unit, fence, slot, .. } = attempt;
     Record::UnitCommitted(Commit {
@@ -82,20 +82,20 @@ fn commit(attempt: Try, started: u64, output: Output) -> Record {
     })
 }
 
-/// The record of a failed try.
+/// The record of a failed attempt.
 fn failed(attempt: Try, failure: Failure) -> Record {
     let Try { unit, fence, slot, .. } = attempt;
     Record::UnitFailed { annotations: None, unit, fence, slot, failure, others: Others::default() }
 }
 
-/// The record of a try that was lost while so many other nodes stayed.
+/// The record of an attempt that was lost while `stayed` other nodes survived.
 fn lost(attempt: Try, stayed: u32) -> Record {
     let Try { unit, fence, slot, .. } = attempt;
     let (failure, others) = (Failure::TrainerLost, Others { stayed, lost: 0 });
     Record::UnitFailed { annotations: None, unit, fence, slot, failure, others }
 }
 
-/// The tries that these commands start.
+/// The attempts that these commands start.
 fn started(commands: &[Command]) -> Vec<Try> {
     let start = |command: &Command| match command {
         Command::StartUnit(start) => Some(start.attempt),
@@ -104,7 +104,7 @@ fn started(commands: &[Command]) -> Vec<Try> {
     commands.iter().filter_map(start).collect()
 }
 
-/// The only try that these commands start.
+/// The only attempt that these commands start.
 fn only(commands: &[Command]) -> Try {
     match started(commands)[..] {
         [attempt] => attempt,

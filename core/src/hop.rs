@@ -4,11 +4,11 @@
 //! Learning Model Selection", VLDB 2020, section 5, without its barriers and with a fixed cyclic
 //! order in place of a random one.
 //!
-//! It remembers which trials are ready and which slots are idle, so that a decision costs as much
-//! as what it concerns. Each ready trial waits in the line of one node, its home; an idle slot
-//! looks at the line of its node first, then at trials of other nodes whose data its node holds
-//! too. What has been looked at in vain is looked at again when something about it has changed,
-//! or when the slot has been idle for long enough ([`Planner::wake_at`]).
+//! The planner is incremental: it tracks ready trials and idle slots, so a decision costs only as
+//! much as what it affects. Each ready trial waits in the queue of one node, its home. An idle slot
+//! checks its own node's queue first, then tries to steal a trial from another node whose data it
+//! also holds. A slot that finds nothing checks again when something relevant changes, or when it
+//! has been idle for long enough ([`Planner::wake_at`]).
 
 mod free;
 pub mod makespan;
@@ -26,31 +26,30 @@ use ready::Ready;
 use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// [`Candidate::since`] of a trial whose unit was lost with its node: it has waited longest of all.
+/// The [`Candidate::since`] of a trial whose unit was lost with its node: first in the queue.
 pub const URGENT: u64 = 0;
 
-/// [`Candidate::since`] from which on a trial is put off: its unit has failed again and again.
+/// From this [`Candidate::since`] on, a trial is deferred, because its unit has failed repeatedly.
 pub const DEFERRED: u64 = 1 << 32;
 
-/// Of many trials or nodes that would do no more than so many are compared.
+/// Limits how many eligible trials or nodes are compared.
 const COMPARED_MAX: usize = 16;
 
 /// A trial that could start its next unit now.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Candidate {
-    /// Which trial.
     pub trial: TrialId,
-    /// What it may do next; never empty. In `rotation` exactly one step; in `free` all partitions
-    /// not yet visited, in the order of the cycle from where the trial is.
+    /// Its possible next steps; never empty. In `rotation` exactly one; in `free` all unvisited
+    /// partitions, in cyclic order from the trial's position.
     pub steps: Vec<Step>,
-    /// The node where its newest checkpoint is; `None` if it has none yet.
+    /// The node that has its newest checkpoint; `None` if it has none yet.
     pub place: Option<NodeId>,
-    /// Where copies of it are already.
+    /// The nodes that already have a copy of that checkpoint.
     pub copies: BTreeSet<NodeId>,
-    /// Rises with every trial that becomes ready: the smallest has waited longest. [`URGENT`] is
-    /// before all, [`DEFERRED`] and more behind all others.
+    /// Its queue position: the smallest has waited longest. [`URGENT`] goes first, [`DEFERRED`] and
+    /// above go last.
     pub since: u64,
-    /// Whether a policy has preferred it to others: it goes before those that may still be stopped.
+    /// Whether a policy has promoted it: it goes before trials that may still be pruned.
     pub chosen: bool,
     /// Expected duration of its next unit in milliseconds, on a node of ordinary speed.
     pub cost: f64,
@@ -61,26 +60,22 @@ pub struct Candidate {
 /// `trial` takes `step` on `slot`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Assignment {
-    /// Where.
     pub slot: SlotId,
-    /// Who.
     pub trial: TrialId,
-    /// What.
     pub step: Step,
 }
 
-/// What the planner has to know of the world when it is asked or told something.
+/// The cluster state that every call to the planner needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Situation<'a> {
-    /// The living nodes, their slots and their data.
+    /// The live nodes, their slots and their data.
     pub view: &'a View,
-    /// How slow a node is; 1 is ordinary, absent means 1.
+    /// Each node's slowdown factor; 1 if absent.
     pub slowness: &'a BTreeMap<NodeId, f64>,
-    /// The time.
     pub now: Moment,
-    /// Whether slots that are left idle now are taken by others.
+    /// Whether other studies would take any slot that is left idle.
     pub contended: bool,
-    /// Whether a trial that is put off may start now.
+    /// Whether a deferred trial may start now.
     pub deferred_too: bool,
 }
 
@@ -95,11 +90,11 @@ impl Situation<'_> {
     }
 }
 
-/// What an idle slot finds among the trials that wait for other nodes.
+/// The result of an idle slot's attempt to steal a trial from another node's queue.
 enum Found {
-    /// This trial should run here, or on the slot that is named.
+    /// This trial should run on this slot, which may differ from the one that searched.
     Trial(TrialId, SlotId),
-    /// Nothing now; perhaps at that moment, if nothing changes before.
+    /// Nothing now. Retry at this time, unless something changes earlier.
     Nothing(Option<Moment>),
 }
 
@@ -108,37 +103,37 @@ enum Found {
 pub struct Planner {
     order: Order,
     partitions: u32,
-    /// Trials that have become ready since slots were last filled: they have no home yet.
+    /// Trials that have become ready since the last planning step, and have no home yet.
     incoming: BTreeMap<TrialId, Candidate>,
     ready: Ready,
     slots: Slots,
     arrivals: Arrivals,
-    /// Whether trials that are put off could start when slots were last looked at.
+    /// Whether deferred trials were allowed in the last planning step.
     deferred_too: bool,
 }
 
 impl Planner {
-    /// A planner of trials that meet so many partitions in this order.
+    /// A planner for trials that visit `partitions` partitions in this order.
     pub fn new(order: Order, partitions: u32) -> Self {
         let (ready, slots, arrivals) = (Ready::new(order), Slots::default(), Arrivals::default());
         let incoming = BTreeMap::new();
         Self { order, partitions, incoming, ready, slots, arrivals, deferred_too: true }
     }
 
-    /// A trial is ready for its next unit.
+    /// Adds a trial that is ready for its next unit.
     pub fn add(&mut self, candidate: Candidate) {
         self.remove(candidate.trial);
         self.incoming.insert(candidate.trial, candidate);
     }
 
-    /// A trial is not ready any more, or has ended.
+    /// Removes a trial that is no longer ready.
     pub fn remove(&mut self, trial: TrialId) {
         self.incoming.remove(&trial);
         self.ready.remove(trial);
         self.arrivals.remove(trial);
     }
 
-    /// A copy of a ready trial's checkpoint has come to `node`.
+    /// Notes that `node` has received a copy of a ready trial's checkpoint.
     pub fn copied(&mut self, trial: TrialId, node: NodeId) {
         self.ready.copied(trial, node);
         if let Some(candidate) = self.incoming.get_mut(&trial) {
@@ -146,7 +141,7 @@ impl Planner {
         }
     }
 
-    /// The node in whose line a ready trial waits.
+    /// The node in whose queue a ready trial waits.
     pub fn home(&self, trial: TrialId) -> Option<NodeId> {
         self.ready.get(trial)?.home
     }
@@ -168,7 +163,8 @@ impl Planner {
         there.map(|candidate| candidate.trial).collect()
     }
 
-    /// A unit that the planner did not assign runs on a slot, and is expected to take so long.
+    /// Marks a slot as busy for an expected `millis`, such as with a unit that the planner did not
+    /// assign.
     pub fn occupy(&mut self, slot: SlotId, millis: f64, now: Moment) {
         for step in self.slots.occupy(slot, millis, now) {
             if self.ready.is_wanted(step) {
@@ -177,21 +173,21 @@ impl Planner {
         }
     }
 
-    /// A slot has nothing to do any more.
+    /// Marks a slot as idle.
     pub fn release(&mut self, slot: SlotId, situation: &Situation<'_>) {
         let node = situation.view.node(slot.node).filter(|node| node.takes_units());
         let open = node.is_some_and(|node| slot.index < node.offer.slots);
         self.slots.release(slot, open.then_some(situation.now), situation.now);
     }
 
-    /// A node came, went, or has other slots or data than before, or another standing. Slots that
-    /// are new count as idle since `idle_since`.
+    /// Notes that a node has joined or left, or that its slots, data or status have changed. New
+    /// slots count as idle since `idle_since`.
     pub fn node_changed(&mut self, node: NodeId, idle_since: Moment, situation: &Situation<'_>) {
         let known = situation.view.node(node).filter(|node| node.takes_units());
         let open = known.map_or(0, |node| node.offer.slots);
         self.slots.open(node, open, idle_since, situation.now);
-        // Whose home may be another one now: trials of this node, those that nobody could serve,
-        // and those of the nodes that come before and after this one.
+        // These trials may need a new home: those of this node, those without a holder, and those
+        // of the first two holders of this node's data.
         let mut homes = BTreeSet::from([None, Some(node)]);
         for step in known.into_iter().flat_map(|node| node.offer.steps()) {
             homes.extend(situation.view.holders(step).take(2).map(Some));
@@ -202,7 +198,7 @@ impl Planner {
         }
     }
 
-    /// The study goes on after a pause: what was idle before counts no more.
+    /// Resets idle times when the study resumes after a pause.
     pub fn restart(&mut self, now: Moment) {
         self.slots.restart(now);
     }
@@ -244,8 +240,8 @@ impl Planner {
         None
     }
 
-    /// [`Planner::next`] for trials that will keep their slot, so that waiting for a particular node
-    /// never pays: the first in line starts on the node with the most idle slots.
+    /// [`Planner::next`] for trials that will keep their slot, so that waiting for a particular
+    /// node never pays: the first in the queue starts on the node with the most idle slots.
     pub fn next_in_line(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
         self.line_up(situation);
         let choices = situation.view.nodes().filter_map(|(id, node)| {
@@ -257,12 +253,12 @@ impl Planner {
         Some(self.assign(trial, slot, situation))
     }
 
-    /// When [`Planner::next`] may give something although nothing has happened.
+    /// When [`Planner::next`] may return an assignment without any other change.
     pub fn wake_at(&self) -> Option<Moment> {
         self.slots.wake_at()
     }
 
-    /// Gives the trials that have become ready their homes: who has waited longest chooses first.
+    /// Gives the incoming trials their homes, longest waiting first.
     fn line_up(&mut self, situation: &Situation<'_>) {
         let mut incoming: Vec<Candidate> =
             std::mem::take(&mut self.incoming).into_values().collect();
@@ -278,7 +274,7 @@ impl Planner {
         }
     }
 
-    /// The first trial in the line of the slot's node.
+    /// The first trial in the queue of the slot's node.
     fn in_line(&self, slot: SlotId, situation: &Situation<'_>) -> Option<TrialId> {
         if self.order == Order::Free && !self.are_scarce(situation.view) {
             return None;
@@ -286,7 +282,7 @@ impl Planner {
         self.ready.first(slot.node, self.slots.busy_len(), situation.deferred_too)
     }
 
-    /// A trial has become ready: slots that might take it look at it.
+    /// Wakes idle slots that could run a ready trial.
     fn show_to_slots(&mut self, trial: TrialId) {
         let Some(waiting) = self.ready.get(trial) else { return };
         if waiting.home.is_some_and(|home| self.slots.look_at_line(home)) {
@@ -309,7 +305,7 @@ impl Planner {
         Assignment { slot, trial, step }
     }
 
-    /// Expected milliseconds until a trial that gets in line at `node` now could start.
+    /// The expected wait of a trial that joins the queue of `node` now, in milliseconds.
     fn wait_at(&self, node: NodeId, situation: &Situation<'_>) -> f64 {
         if self.slots.idle_at(node) > self.ready.line_len(node) {
             return 0.0;
@@ -347,7 +343,7 @@ pub fn open_steps(
         return vec![Step::Validate];
     }
     match order {
-        // In rotation the visits are the beginning of the cycle.
+        // In rotation, the visited partitions are a prefix of the cycle.
         Order::Rotation => {
             let at = trial.0 % partitions + visited.len() as u32;
             vec![Step::Train(PartitionId(at % partitions))]

@@ -7,7 +7,7 @@ use super::*;
 use crate::membership::{Offer, Standing};
 use crate::testing::{offer, slot};
 
-/// One slot a node; each node holds these partitions as first holder.
+/// Single-slot nodes, each the primary holder of the given partitions.
 fn view(holdings: &[&[u32]]) -> View {
     let mut view = View::default();
     for (node, partitions) in (1..).zip(holdings) {
@@ -16,7 +16,7 @@ fn view(holdings: &[&[u32]]) -> View {
     view
 }
 
-/// One slot a node; each node holds these partitions with these ranks.
+/// Single-slot nodes, each holding the given (partition, rank) pairs.
 fn ranked_view(holdings: &[&[(u32, u32)]]) -> View {
     let mut view = View::default();
     for (node, held) in (1..).zip(holdings) {
@@ -27,7 +27,7 @@ fn ranked_view(holdings: &[&[(u32, u32)]]) -> View {
     view
 }
 
-/// A trial that has waited since its number, wants this partition, and is nowhere yet.
+/// A trial without a checkpoint that needs this partition. Its queue position follows its id.
 fn candidate(trial: u32, partition: u32) -> Candidate {
     let steps = vec![Step::Train(PartitionId(partition))];
     let since = URGENT + 1 + u64::from(trial);
@@ -40,7 +40,7 @@ fn at(place: u64, candidate: Candidate) -> Candidate {
     Candidate { place: Some(NodeId(place)), ..candidate }
 }
 
-/// A trial of the `free` order with these open partitions and so much work left.
+/// A trial in the `free` order with these unvisited partitions and this much remaining work.
 fn free(trial: u32, open: &[u32], remaining: f64) -> Candidate {
     let steps = open.iter().map(|p| Step::Train(PartitionId(*p))).collect();
     Candidate { steps, remaining, ..candidate(trial, 0) }
@@ -49,12 +49,12 @@ fn free(trial: u32, open: &[u32], remaining: f64) -> Candidate {
 /// The time at which all plans of these tests are made.
 const NOW: Moment = Moment(1_000_000);
 
-/// What a planner is asked about.
+/// The input of a planning step.
 struct Problem<'a> {
     view: &'a View,
-    /// Slots that run something, and for how many milliseconds they will.
+    /// Busy slots, with their remaining milliseconds.
     busy: &'a [(SlotId, f64)],
-    /// For how many milliseconds idle slots have been idle; the others have just become so.
+    /// Idle slots, with their idle milliseconds. The others have just become idle.
     idle: &'a [(SlotId, f64)],
     slowness: BTreeMap<NodeId, f64>,
     candidates: Vec<Candidate>,
@@ -83,7 +83,7 @@ impl Problem<'_> {
     }
 }
 
-/// The plan as (node, slot, trial, partition), with these slots busy for so many milliseconds.
+/// The plan as (node, slot, trial, partition), given busy slots and their remaining milliseconds.
 fn planned(
     order: Order,
     view: &View,
@@ -93,7 +93,7 @@ fn planned(
     planned_after(order, view, busy, &[], candidates)
 }
 
-/// The same, where these slots have been idle for so many milliseconds.
+/// The same, also given idle slots and their idle milliseconds.
 fn planned_after(
     order: Order,
     view: &View,
@@ -368,8 +368,9 @@ fn validation_runs_where_the_trial_is() {
     }
 }
 
-/// Three nodes with a partition each. Trial 5 has run on node 1 for so many of 100 milliseconds, and
-/// the cycle sends it to node 2 then. What another trial gets that becomes ready now.
+/// Three nodes with one partition each. Trial 5 has run on node 1 for `elapsed` of 100
+/// milliseconds, and goes to node 2 next. Returns the assignment of another trial that becomes
+/// ready now.
 fn beside_an_arrival(elapsed: u64, other: Candidate) -> Option<Assignment> {
     let (view, slowness) = (view(&[&[0], &[1], &[2]]), BTreeMap::new());
     let now = |now| Situation {

@@ -1,5 +1,5 @@
-//! The small newtypes that name things: trials, epochs, partitions, nodes, slots, blobs.
-//! Nothing here decides; an id is never computed from another kind of id.
+//! Newtypes for identifiers: trials, epochs, partitions, nodes, slots and blobs. An id is never
+//! computed from another kind of id.
 
 use minicbor::{Decode, Encode};
 use schemars::JsonSchema;
@@ -48,14 +48,14 @@ number!(
     Term, u64, "term "
 );
 number!(
-    /// The place of a record in the journal, numbered from 0.
+    /// A record's sequence number in the journal, from 0.
     Seq, u64, "record "
 );
 
 number!(
-    /// Which of the times at which a node got a blob, made or fetched: rises within a life of the
-    /// node, over all its blobs. 0 is what lay there before that life. Who orders a blob removed
-    /// names the stamp that he knows of: one that has come anew since stays.
+    /// The generation of a blob on a node. It increases with every blob that the node creates or
+    /// fetches within one incarnation; 0 marks blobs from before it. A delete command names the
+    /// stamp that its sender knows, so a blob that was stored again since then is kept.
     Stamp, u64, "stamp "
 );
 
@@ -90,13 +90,13 @@ impl fmt::Display for SlotId {
     }
 }
 
-/// Fencing number of one try of a unit. A completion is accepted only with the fence of the
-/// assignment that is current; everything late, repeated or from another leader's time is refused.
+/// The fencing token of one attempt at a unit. A result is accepted only with the fence of the
+/// current assignment; late and duplicate results, and those of superseded attempts, are rejected.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode,
 )]
 pub struct Fence {
-    /// Under which leader the unit was assigned.
+    /// The term in which the unit was assigned.
     #[n(0)]
     pub term: Term,
     /// Counts all assignments of that leader, from 1.
@@ -115,8 +115,8 @@ impl fmt::Display for Fence {
 #[cbor(transparent)]
 pub struct Digest(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
 
-/// By their bytes. The first eight nearly always decide: a leader does little else as often as to
-/// look digests up, and to compare all 32 costs a call each time.
+/// Orders by bytes. The first eight nearly always decide, which saves a call to compare all 32:
+/// digest lookups are among the leader's most frequent operations.
 impl Ord for Digest {
     fn cmp(&self, other: &Self) -> Ordering {
         let first = |digest: &Self| digest.0.first_chunk().copied().map(u64::from_be_bytes);
@@ -154,8 +154,8 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// A moment in milliseconds on the caller's clock (milliseconds since the Unix epoch in the
-/// product, virtual time in simulations). Core never reads a clock.
+/// A timestamp in milliseconds on the caller's clock: since the Unix epoch in production, virtual
+/// time in simulations. Core never reads a clock.
 #[derive(
     Debug,
     Clone,
@@ -176,7 +176,7 @@ impl fmt::Debug for Digest {
 pub struct Moment(pub u64);
 
 impl Moment {
-    /// Milliseconds from `earlier` to `self`, zero if the order is the other way round.
+    /// Milliseconds from `earlier` to `self`, saturating at zero.
     pub fn millis_since(self, earlier: Moment) -> u64 {
         self.0.saturating_sub(earlier.0)
     }

@@ -1,16 +1,16 @@
-//! The seven invariants of hop scheduling as an auditor that watches an engine from outside.
+//! An auditor that checks the seven invariants of hop scheduling from outside the engine.
 //!
-//! It sees what goes in (events), what is decided (records) and what comes out (commands), keeps
-//! its own small account, and shares no code with the engine's decisions. Simulations check it
-//! after every step; in the product the scheduler asserts it in debug builds.
+//! It observes events, records and commands, keeps its own minimal state, and shares no code with
+//! the engine's decisions. Simulations check it after every step; in production the scheduler
+//! asserts it in debug builds.
 //!
 //! 1. Each (trial, epoch, partition) is committed exactly once.
 //! 2. A trial is in at most one unit at a time, with at most one backup attempt on another node.
 //! 3. A slot runs at most one unit at a time.
 //! 4. A unit runs only where its partition is.
-//! 5. No unit starts before its input checkpoint is at hand.
+//! 5. No unit starts before its input checkpoint is available.
 //! 6. Metrics reach a policy only at an epoch boundary.
-//! 7. What was decided is journaled before it is acted on.
+//! 7. Decisions are journaled before they are acted on.
 
 mod account;
 mod accounts;
@@ -28,7 +28,7 @@ use running::Running;
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// A broken promise: which one, and how.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("invariant {number}: {detail}")]
 pub struct Violation {
@@ -47,7 +47,7 @@ fn require(number: u8, holds: bool, detail: impl FnOnce() -> String) -> Result<(
 #[derive(Debug, Clone)]
 pub struct Auditor {
     partitions: u32,
-    /// Life and offer of each node.
+    /// The incarnation number and offer of each node.
     nodes: BTreeMap<NodeId, (u64, Offer)>,
     running: Running,
     accounts: Accounts,
@@ -70,7 +70,7 @@ impl Auditor {
         }
     }
 
-    /// An event reaches the engine.
+    /// Checks an event that the engine receives.
     pub fn observe_event(&mut self, event: &Event) -> Result<(), Violation> {
         match event {
             Event::NodeJoined { node, boot, offer } => self.join(*node, *boot, offer),
@@ -108,14 +108,14 @@ impl Auditor {
         }
     }
 
-    /// The engine takes over a unit that an earlier leader started.
+    /// Checks the adoption of a unit that an earlier leader started.
     pub fn adopt(&mut self, attempt: &Try) -> Result<(), Violation> {
         self.check_place(attempt)?;
         self.running.begin(*attempt);
         Ok(())
     }
 
-    /// A node's copy of some data is useless.
+    /// Notes that a node's copy of some data is unusable.
     pub fn lose_data(&mut self, node: NodeId, step: Step) {
         if let Some((_, offer)) = self.nodes.get_mut(&node) {
             match step {
@@ -125,7 +125,7 @@ impl Auditor {
         }
     }
 
-    /// The engine decides a record.
+    /// Checks a record that the engine has decided.
     pub fn observe_entry(&mut self, entry: &Entry) -> Result<(), Violation> {
         let seq = self.next;
         self.next = Seq(seq.0 + 1);
@@ -167,13 +167,13 @@ impl Auditor {
         Ok(())
     }
 
-    /// The record `seq` has let trials begin, or go on, with states that they have already.
+    /// Notes that record `seq` has started or reopened trials that already have checkpoints.
     pub fn trials_go_on(&mut self, study: &Study, seq: Seq) {
         self.standing_still = study.phase != Phase::Running;
         self.accounts.open_others(study, seq);
     }
 
-    /// The engine gives a command.
+    /// Checks a command that the engine emits.
     pub fn observe_command(&mut self, command: &Command) -> Result<(), Violation> {
         match command {
             Command::StartUnit(start) => self.check_start(start),

@@ -1,4 +1,4 @@
-//! For each invariant a sequence that breaks it, and the twin of that sequence that keeps it.
+//! For each invariant, a sequence that violates it and a similar one that does not.
 
 use super::*;
 use crate::ids::{Fence, SlotId};
@@ -53,7 +53,7 @@ impl Watch {
         self.event(Event::Appended(newest))
     }
 
-    /// A start of a unit from this state, which is on this node.
+    /// Starts a unit. `from` is its input checkpoint and the node that has it.
     fn start(&mut self, slot: SlotId, unit: Unit, from: Option<(Digest, u64)>) -> &mut Self {
         let attempt = attempt(slot, unit, ANY, from.map(|(state, _)| state));
         let source = from.map(|(_, node)| NodeId(node));
@@ -68,7 +68,7 @@ impl Watch {
         self.note(outcome)
     }
 
-    /// The number of the first broken invariant.
+    /// The number of the first violated invariant.
     fn broken(&self) -> Option<u8> {
         self.first.as_ref().map(|violation| violation.number)
     }

@@ -1,4 +1,4 @@
-//! The deciding half of Wallaby: a study as pure state machines.
+//! Wallaby's decision logic: a study as pure state machines.
 //!
 //! Nothing here reads a clock, draws randomness, touches a file or runs a task. Time and events
 //! come in as arguments, commands and journal records come out, and replay is a fold over records.

@@ -1,5 +1,5 @@
-//! The leader's view of the cluster: which nodes live, what slots they have, what data they hold.
-//! A view, fed by events; whether a node is really dead is not decided here.
+//! An engine's view of the cluster: the live nodes, their slots and their data. It is updated by
+//! events, and does no failure detection of its own.
 
 use crate::ids::{NodeId, PartitionId, SlotId};
 use crate::unit::Step;
@@ -7,20 +7,20 @@ use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far a node may be relied upon.
+/// Whether a node accepts new units, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Standing {
-    /// It takes units.
+    /// It accepts units.
     Alive,
-    /// Its heartbeats are late: what it runs goes on, nothing new is sent.
+    /// Its heartbeats are late. Its running units continue, but it gets no new ones.
     Suspected,
-    /// It finishes its units and leaves: nothing new is sent.
+    /// It finishes its running units and then leaves.
     Draining,
-    /// It cannot store checkpoints: nothing new is sent.
+    /// Its disk is full, so it gets no new units.
     Full,
 }
 
-/// What a node brings along when it joins.
+/// The slots and data that a node offers to a study.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
 pub struct Offer {
     /// Number of slots.
@@ -43,7 +43,7 @@ impl Offer {
         }
     }
 
-    /// What it holds the data of.
+    /// The steps whose data it holds.
     pub fn steps(&self) -> impl Iterator<Item = Step> {
         self.data().map(|(step, _)| step)
     }
@@ -58,11 +58,9 @@ impl Offer {
 /// A node as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Which of its lives: rises with every start of the process.
+    /// The incarnation number, which increases with every start of the process.
     pub boot: u64,
-    /// How far it may be relied upon.
     pub standing: Standing,
-    /// What it has.
     pub offer: Offer,
     /// The study does not use it at present: it is quarantined, or too slow.
     pub excluded: bool,
@@ -79,7 +77,7 @@ impl Node {
         self.standing == Standing::Alive && self.offer.slots > 0
     }
 
-    /// Whether it is relied upon, and this is what is known of it.
+    /// Whether it is alive, with exactly this incarnation and offer.
     pub(crate) fn is_alive_with(&self, boot: u64, offer: &Offer) -> bool {
         self.standing == Standing::Alive && self.boot == boot && self.offer == *offer
     }
@@ -94,16 +92,17 @@ impl Node {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct View {
     nodes: BTreeMap<NodeId, Node>,
-    /// Who holds what, by rank; kept in step with the offers.
+    /// The holders of each step's data, by rank. An index over the offers.
     holders: BTreeMap<Step, BTreeSet<(u32, NodeId)>>,
-    /// How many slots the nodes have that take units.
+    /// The total slots of the nodes that accept units.
     slots: usize,
-    /// Outlasts the nodes' reports and lives.
+    /// Persists across the nodes' reports and incarnations.
     excluded: BTreeSet<NodeId>,
 }
 
 impl View {
-    /// A node joins, or says anew what it has. False for news of an earlier life of the node.
+    /// Adds a node, or replaces its offer. Returns false, and does nothing, for a stale
+    /// incarnation.
     pub fn join(&mut self, id: NodeId, boot: u64, offer: Offer) -> bool {
         let current = self.nodes.get(&id).is_none_or(|node| node.boot <= boot);
         if current {
@@ -119,7 +118,7 @@ impl View {
         current
     }
 
-    /// This life of a node is over. `None` if the node is in another one, or unknown.
+    /// Removes this incarnation of a node. `None` if the node is unknown or in another incarnation.
     pub fn leave(&mut self, id: NodeId, boot: u64) -> Option<Node> {
         self.nodes.get(&id).filter(|node| node.boot == boot)?;
         self.remove(id)
@@ -140,7 +139,7 @@ impl View {
         }
     }
 
-    /// A node's standing changes; unknown nodes are ignored.
+    /// Sets a node's status. Unknown nodes are ignored.
     pub fn set_standing(&mut self, id: NodeId, standing: Standing) {
         if let Some(node) = self.nodes.get_mut(&id) {
             self.slots -= node.open_slots();
@@ -190,7 +189,7 @@ impl View {
         }
     }
 
-    /// A node's copy of the data of `step` is of no use any more.
+    /// Forgets a node's copy of the data of `step`, because it is unusable.
     pub fn drop_data(&mut self, id: NodeId, step: Step) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(rank) = node.offer.rank(step) else { return };
@@ -203,7 +202,7 @@ impl View {
         self.drop_holder(step, rank, id);
     }
 
-    /// The node of this id.
+    /// The node with this id.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id)
     }
@@ -213,7 +212,7 @@ impl View {
         self.nodes.iter().map(|(id, node)| (*id, node))
     }
 
-    /// How many nodes there are.
+    /// The number of nodes.
     pub fn len(&self) -> usize {
         self.nodes.len()
     }
@@ -223,7 +222,7 @@ impl View {
         self.nodes.is_empty()
     }
 
-    /// How many slots the nodes have that take units.
+    /// The total slots of the nodes that accept units.
     pub fn slots_len(&self) -> usize {
         self.slots
     }
@@ -234,12 +233,12 @@ impl View {
         open.flat_map(|(id, node)| (0..node.offer.slots).map(|index| SlotId { node: *id, index }))
     }
 
-    /// Whether a known node has this slot, whatever its standing.
+    /// Whether a known node has this slot, whatever its status.
     pub fn has_slot(&self, slot: SlotId) -> bool {
         self.nodes.get(&slot.node).is_some_and(|node| slot.index < node.offer.slots)
     }
 
-    /// Whether `id` is a known node that holds the data of `step`, whatever its standing.
+    /// Whether `id` is a known node that holds the data of `step`, whatever its status.
     pub fn holds(&self, id: NodeId, step: Step) -> bool {
         self.nodes.get(&id).is_some_and(|node| node.offer.rank(step).is_some())
     }
@@ -255,14 +254,14 @@ impl View {
         self.holders_from(step, 0)
     }
 
-    /// The same without those of a lower rank.
+    /// Like [`View::holders`], starting at `rank`.
     pub fn holders_from(&self, step: Step, rank: u32) -> impl Iterator<Item = NodeId> {
         let holders = self.holders.get(&step).into_iter();
         let ranked = holders.flat_map(move |holders| holders.range((rank, NodeId(0))..));
         ranked.map(|(_, id)| *id).filter(|id| self.nodes.get(id).is_some_and(Node::takes_units))
     }
 
-    /// How many nodes hold the data of `step`, whatever their standing.
+    /// How many nodes hold the data of `step`, whatever their status.
     pub fn holders_len(&self, step: Step) -> usize {
         self.holders.get(&step).map_or(0, BTreeSet::len)
     }

@@ -1,34 +1,34 @@
-//! How the memory of a node is shared out: between the program itself, blobs on their way, and what
-//! units work with. Of the last part [`Units`] keeps account: models come first, rows have what is
-//! left, and what does not fit stays in its file. Pure; never allocates what it counts.
+//! Splits a node's memory between the process itself, blob transfers, and units. [`Units`] accounts
+//! for the last part: models have priority, cached rows get the rest, and rows that do not fit stay
+//! on disk. Pure bookkeeping; it never allocates the memory that it counts.
 
 use crate::ids::Digest;
 use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
-/// What the program takes for itself: its code, the journal, messages between nodes, threads.
+/// The process's own needs: code, the journal, node messages and threads.
 const PROGRAM_BYTES: u64 = 96 << 20;
 
-/// Blobs on their way are no faster with more.
+/// More buffer space does not make transfers faster.
 const TRANSFER_BYTES_MAX: u64 = 64 << 20;
 
 /// The smallest memory that a node can work with.
 pub const MEMORY_MIN: u64 = 64 << 20;
 
-/// The memory of a node, shared out.
+/// How a node's memory is split.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shares {
-    /// All of it.
+    /// The total, in bytes.
     pub memory: u64,
-    /// Bytes for blobs on their way from and to other nodes.
+    /// Bytes for blobs in transit to and from other nodes.
     pub transfers: u64,
     /// Bytes for models and rows.
     pub units: u64,
 }
 
 impl Shares {
-    /// Shares out so many bytes: to the program and to transfers what they can use, but no more than
-    /// a half and an eighth; to units the rest.
+    /// Splits `memory` bytes. The process gets what it needs up to a half, transfers up to an
+    /// eighth, and units the rest.
     pub fn of(memory: u64) -> Self {
         let transfers = TRANSFER_BYTES_MAX.min(memory / 8);
         let units = memory - PROGRAM_BYTES.min(memory / 2) - transfers;
@@ -45,9 +45,9 @@ impl Shares {
     memory = in_megabytes(shares.memory)
 )]
 pub struct TooLarge {
-    /// Bytes that it takes.
+    /// The bytes that it needs.
     pub needed: u64,
-    /// What the node has.
+    /// The node's memory.
     pub shares: Shares,
 }
 
@@ -55,19 +55,19 @@ fn in_megabytes(bytes: u64) -> u64 {
     bytes.div_ceil(1_000_000)
 }
 
-/// A unit that has its memory or waits for it.
+/// Identifies a unit's memory reservation, granted or pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
-/// The account of what units have in memory.
+/// Admission control for models, and an LRU cache account for rows.
 #[derive(Debug)]
 pub struct Units {
     shares: Shares,
-    /// How many units there may be at once.
+    /// The maximum number of concurrent units.
     slots: usize,
-    /// What the models of units take that run.
+    /// The model bytes of each running unit.
     models: BTreeMap<Ticket, u64>,
-    /// Units that wait, in the order in which they came.
+    /// Pending reservations, in arrival order.
     waiting: VecDeque<(Ticket, u64)>,
     tickets: u64,
     rows: BTreeMap<Digest, Rows>,
@@ -78,14 +78,14 @@ pub struct Units {
 #[derive(Debug, Clone, Copy)]
 struct Rows {
     bytes: u64,
-    /// Units that work with them.
+    /// The number of units that are using them.
     users: u32,
-    /// The number of their last use.
+    /// The logical time of their last use.
     used: u64,
 }
 
 impl Units {
-    /// Nothing is in memory yet.
+    /// An empty account.
     pub fn new(shares: Shares, slots: usize) -> Self {
         Self {
             shares,
@@ -98,10 +98,10 @@ impl Units {
         }
     }
 
-    /// A unit gets in line whose model takes so many bytes.
+    /// Queues a reservation for a model of `bytes` bytes.
     ///
     /// # Errors
-    /// It would not fit if it were alone.
+    /// The model would not fit even alone.
     pub fn get_in_line(&mut self, bytes: u64) -> Result<Ticket, TooLarge> {
         if bytes > self.shares.units {
             return Err(TooLarge { needed: bytes, shares: self.shares });
@@ -112,8 +112,8 @@ impl Units {
         Ok(ticket)
     }
 
-    /// Lets a unit run if it is the first in line and there is room: the rows that have to go for it.
-    /// Rows that others work with stay, so it may have to wait for them.
+    /// Admits a unit if it is first in the queue and its model fits. Returns the rows to evict for
+    /// it. Rows in use are never evicted, so it may have to wait for them.
     pub fn admit(&mut self, ticket: Ticket) -> Option<Vec<Digest>> {
         let (first, bytes) = *self.waiting.front()?;
         let gone = if first == ticket { self.make_room(bytes, 0)? } else { return None };
@@ -122,13 +122,13 @@ impl Units {
         Some(gone)
     }
 
-    /// A unit has ended, or waits no longer.
+    /// Releases or cancels a unit's reservation.
     pub fn leave(&mut self, ticket: Ticket) {
         self.models.remove(&ticket);
         self.waiting.retain(|(waiting, _)| *waiting != ticket);
     }
 
-    /// One more unit works with these rows, if they are in memory.
+    /// Adds a user to these rows. Returns whether they are in memory.
     pub fn reuse(&mut self, rows: &Digest) -> bool {
         self.uses += 1;
         let Some(found) = self.rows.get_mut(rows) else { return false };
@@ -137,8 +137,8 @@ impl Units {
         true
     }
 
-    /// A unit brings rows to memory, if there is room: those that have to go for them. Models that
-    /// are still to come get theirs: room is kept in each free slot for one like the largest.
+    /// Adds rows to the cache if they fit, and returns the rows to evict for them. Each free slot
+    /// keeps space for a model as large as the largest running one.
     pub fn bring(&mut self, rows: Digest, bytes: u64) -> Option<Vec<Digest>> {
         let largest = self.models.values().copied().max().unwrap_or(0);
         let free = self.slots.saturating_sub(self.models.len()) as u64;
@@ -148,14 +148,14 @@ impl Units {
         Some(gone)
     }
 
-    /// A unit is done with rows. They stay as long as nobody needs the room.
+    /// Removes a user from these rows. They stay cached until the space is needed.
     pub fn release(&mut self, rows: &Digest) {
         if let Some(found) = self.rows.get_mut(rows) {
             found.users = found.users.saturating_sub(1);
         }
     }
 
-    /// Rows could not be read: they take no memory.
+    /// Drops rows that could not be read.
     pub fn forget(&mut self, rows: &Digest) {
         self.rows.remove(rows);
     }
@@ -165,8 +165,8 @@ impl Units {
         self.models.values().chain(self.rows.values().map(|rows| &rows.bytes)).sum()
     }
 
-    /// Removes the rows that were not used for longest until there is room for so many bytes;
-    /// nothing if there cannot be, with `kept` bytes besides that are not to be taken.
+    /// Evicts the least recently used rows until `bytes` fit. Evicts nothing and returns `None` if
+    /// they cannot fit alongside `kept` reserved bytes.
     fn make_room(&mut self, bytes: u64, kept: u64) -> Option<Vec<Digest>> {
         let models: u64 = self.models.values().sum();
         let in_use = self.rows.values().filter(|rows| rows.users > 0).map(|rows| rows.bytes);
@@ -303,7 +303,7 @@ mod tests {
                 }
                 prop_assert!(units.bytes() <= 100);
             }
-            // Once all is over there is room for everything.
+            // Once everything is released, all memory is available.
             tickets.into_iter().for_each(|ticket| units.leave(ticket));
             (0..6).for_each(|number| (0..60).for_each(|_| units.release(&rows(number))));
             let all = units.get_in_line(100).unwrap();

@@ -1,4 +1,4 @@
-//! The settings that a study fixes: a set for each family of models that it compares.
+//! A study's fixed hyperparameters: one set for each model family that it compares.
 
 use crate::value::{Config, Value};
 use minicbor::{Decode, Encode};
@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 /// The setting that names the family of a trial's model. It is fixed or searched like any other.
 pub const FAMILY: &str = "family";
 
-/// The fixed settings of each family, complete with its defaults. A study without any searches
-/// settings that mean something to somebody else.
+/// The fixed settings of each family, including its defaults. Empty if the study searches settings
+/// that Wallaby does not interpret.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Models(pub Vec<Config>);
@@ -19,7 +19,7 @@ impl Models {
         self.0.iter().filter_map(family_of)
     }
 
-    /// The whole configuration of a trial: what is searched, and what is fixed for its family.
+    /// A trial's full configuration: the searched values, and the fixed ones of its family.
     pub fn complete(&self, searched: Config) -> Config {
         let family = searched.get(FAMILY);
         let is_meant = |model: &&Config| family.is_none() || model.get(FAMILY) == family;
@@ -29,7 +29,7 @@ impl Models {
     }
 }
 
-/// The family that a configuration is of.
+/// The family of a configuration.
 pub fn family_of(config: &Config) -> Option<&str> {
     config.get(FAMILY).and_then(Value::as_text)
 }

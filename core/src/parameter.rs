@@ -1,6 +1,6 @@
-//! The knobs of a model family: name, accepted values, default, and what is searched. A family
-//! declares them once; the study file is checked against them, and a configuration is completed
-//! from them.
+//! The hyperparameters of a model family: name, accepted values, default, and default search range.
+//! A family declares them once; they are used to validate the study file and to complete
+//! configurations.
 
 use crate::space::{Domain, Space};
 use crate::value::{Config, Value};
@@ -8,26 +8,26 @@ use crate::value::{Config, Value};
 /// One hyper-parameter that a model family understands.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Parameter {
-    /// The name in `[model]` and `[search.space]`; empty for all that are not named.
+    /// The name in `[model]` and `[search.space]`; empty for the catch-all parameter.
     pub name: &'static str,
     /// What values are accepted.
     pub accepts: Accepts,
-    /// The value used when a study says nothing.
+    /// The value used when a study sets none.
     pub default: Value,
-    /// What a study searches that has no `[search.space]`; `None` for what is left alone then.
-    pub search: Option<Domain>,
-    /// Whether the state of a model depends on it: a trial that goes on from another one's state must
-    /// have the same value.
-    pub shapes: bool,
-    /// Whether a study that says nothing takes the number of epochs of a whole trial instead of the
+    /// The range searched by a study without `[search.space]`; `None` if it is not searched by
     /// default.
+    pub search: Option<Domain>,
+    /// Whether it determines the shape of the checkpoint: a trial that starts from another's
+    /// checkpoint must have the same value.
+    pub shapes: bool,
+    /// Whether it defaults to the trial's total number of epochs instead of `default`.
     pub is_whole_trial: bool,
     /// One sentence for `--help` and `docs/study-file.md`.
     pub help: &'static str,
 }
 
 impl Parameter {
-    /// A parameter that is searched only if a study says so.
+    /// A parameter that is not searched by default.
     pub fn new(
         name: &'static str,
         accepts: Accepts,
@@ -38,41 +38,40 @@ impl Parameter {
         Self { name, accepts, default, search: None, shapes: false, is_whole_trial: false, help }
     }
 
-    /// Stands for all parameters that are not named: the model knows what they mean.
+    /// A catch-all for undeclared parameters, which the model interprets itself.
     pub fn others(help: &'static str) -> Self {
         Self::new("", Accepts::Any, 0, help)
     }
 
-    /// The same, but the state of a model depends on it: the widths of layers, the kind of optimizer.
+    /// Marks it as determining the checkpoint's shape, like layer widths or the kind of optimizer.
     pub fn shaping(self) -> Self {
         Self { shapes: true, ..self }
     }
 
-    /// Whether a value means the same to both; they may say it in other words and search elsewhere.
+    /// Whether both are equivalent, ignoring help text and default search range.
     pub fn is_like(&self, other: &Self) -> bool {
         let meaning = |it: &Self| Self { help: "", search: None, ..it.clone() };
         meaning(self) == meaning(other)
     }
 
-    /// The same; a study that says nothing takes the number of epochs that a whole trial has when it
-    /// begins.
+    /// Makes it default to the total number of epochs that a trial has when it starts.
     pub fn of_whole_trial(self) -> Self {
         Self { is_whole_trial: true, ..self }
     }
 
-    /// The same, searched in `domain` by studies without a `[search.space]`. Give continuous ranges
-    /// some `points`, so that there is a grid of them.
+    /// Sets the range searched by studies without `[search.space]`. Give continuous ranges some
+    /// `points`, so that they have a grid.
     pub fn searched(self, domain: Domain) -> Self {
         Self { search: Some(domain), ..self }
     }
 }
 
-/// The set of values that a parameter accepts. Bounds are inclusive unless said.
+/// The set of values that a parameter accepts. Bounds are inclusive unless stated otherwise.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Accepts {
     /// `true` or `false`.
     Bool,
-    /// Whole numbers from `low` to `high`.
+    /// Integers from `low` to `high`.
     Int {
         /// Smallest accepted.
         low: i64,
@@ -88,13 +87,13 @@ pub enum Accepts {
         /// Whether `low` itself is excluded.
         open: bool,
     },
-    /// A text that is not empty.
+    /// A non-empty string.
     Text,
     /// Anything.
     Any,
-    /// One of these words.
+    /// One of these strings.
     Words(Vec<&'static str>),
-    /// A list of whole numbers, each from `low` to `high`, at most `length` of them.
+    /// A list of at most `length` integers, each from `low` to `high`.
     Ints {
         /// Smallest accepted element.
         low: i64,
@@ -106,7 +105,7 @@ pub enum Accepts {
 }
 
 impl Accepts {
-    /// What is expected, as the end of a sentence: "a whole number from 1 to 4096".
+    /// Describes the accepted values for an error message: "an integer from 1 to 4096".
     pub fn expected(&self) -> String {
         match self {
             Accepts::Bool => "true or false".to_owned(),
@@ -114,7 +113,7 @@ impl Accepts {
             Accepts::Float { low, high, open } => {
                 let start = if *open { "above" } else { "from" };
                 let low = Value::Float(*low);
-                // The end of all numbers, digit for digit, is no help.
+                // Printing `f64::MAX` would not help.
                 let end = match *high < f64::MAX {
                     true => format!(" to {}", Value::Float(*high)),
                     false => String::new(),
@@ -161,7 +160,7 @@ pub fn complete(parameters: &[Parameter], given: &Config) -> Config {
     defaults.chain(given.iter().map(|(name, value)| (name.clone(), value.clone()))).collect()
 }
 
-/// What a study searches that has no `[search.space]`.
+/// The space of a study without `[search.space]`.
 pub fn default_space(parameters: &[Parameter]) -> Space {
     let domain =
         |parameter: &Parameter| Some((parameter.name.to_owned(), parameter.search.clone()?));

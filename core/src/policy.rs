@@ -1,6 +1,6 @@
-//! Policies: who decides, at an epoch boundary, whether a trial trains on. A policy is a pure
-//! function of the study's validated epochs; it never sees a metric of an unfinished epoch. Those
-//! whose decisions name their inputs answer only when all of these are there.
+//! Policies (pruners) decide at each epoch boundary whether a trial continues. A policy is a pure
+//! function of the study's validated epochs; it never sees a metric of an unfinished epoch.
+//! Deterministic policies depend on a fixed set of results, and wait until the decision is certain.
 
 mod asha;
 mod explore;
@@ -26,21 +26,19 @@ pub use population::{Population, Successor};
 pub struct Boundary<'a> {
     /// The study, which holds that result.
     pub study: &'a Study,
-    /// The trial.
     pub trial: TrialId,
-    /// The epoch.
     pub epoch: Epoch,
-    /// How many trials there will be in all.
+    /// The expected total number of trials.
     pub trials: u32,
 }
 
 impl Boundary<'_> {
-    /// The objective of a trial at the epoch, if it has come so far.
+    /// A trial's objective at this epoch, if it has reached it.
     pub fn value_of(&self, trial: TrialId) -> Option<f64> {
         Some(self.study.trial(trial)?.standing_at(self.epoch)?.objective)
     }
 
-    /// Whether it is still open what a trial will come to at the epoch.
+    /// Whether a trial may still report a result for this epoch.
     pub fn is_open(&self, trial: TrialId) -> bool {
         let ended = self.study.trial(trial).is_some_and(|trial| trial.end.is_some());
         !ended && trial.0 < self.trials && self.value_of(trial).is_none()
@@ -49,11 +47,11 @@ impl Boundary<'_> {
 
 /// Decides at epoch boundaries.
 pub trait Policy: Send + Sync {
-    /// What becomes of the trial; `None` as long as a result is missing that this rests on.
+    /// The decision for the trial; `None` while a result that it depends on is missing.
     fn decide(&self, at: &Boundary<'_>) -> Option<Decision>;
 
-    /// Whether a trial that has validated `done` has been preferred to others. Such trials go first:
-    /// their results are worth most, and they have most work left.
+    /// Whether a trial that has validated `done` has been promoted. Promoted trials are scheduled
+    /// first: their results are worth most, and they have the most work left.
     fn has_chosen(&self, _trial: TrialId, _done: Epoch) -> bool {
         false
     }
@@ -84,7 +82,7 @@ pub fn policy(search: &Search) -> Box<dyn Policy> {
     }
 }
 
-/// Stops nothing.
+/// Never prunes.
 struct Never;
 
 impl Policy for Never {

@@ -23,7 +23,7 @@ fn table(direction: Direction, trials: &[&[f64]]) -> Study {
     study(creation, records)
 }
 
-/// What the policy of these settings, which rests on what has arrived, says of a trial.
+/// This policy's decision for a trial, based on the results that have arrived.
 fn decide(kind: PolicyKind, study: &Study, trial: u32, epoch: u32) -> Decision {
     let mut search = study.creation.spec.search.clone();
     (search.policy, search.inputs) = (kind, Inputs::Arrived);
@@ -32,14 +32,14 @@ fn decide(kind: PolicyKind, study: &Study, trial: u32, epoch: u32) -> Decision {
     decision.expect("what has arrived is enough")
 }
 
-/// What the policy says of the last trial of the table after the last of its epochs.
+/// The decision for the table's last trial after its last epoch.
 fn verdict(kind: PolicyKind, direction: Direction, trials: &[&[f64]]) -> Decision {
     let study = table(direction, trials);
     let trial = study.trials.last().expect("a table has a trial");
     decide(kind, &study, trial.id.0, trial.results.len() as u32)
 }
 
-/// The verdicts on trials that reach one after the other the first epoch.
+/// The decisions for trials that finish their first epoch one after another.
 fn verdicts(kind: PolicyKind, direction: Direction, objectives: &[f64]) -> String {
     let rows: Vec<[f64; 1]> = objectives.iter().map(|objective| [*objective]).collect();
     let rows: Vec<&[f64]> = rows.iter().map(<[f64; 1]>::as_slice).collect();

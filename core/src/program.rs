@@ -1,4 +1,4 @@
-//! What the engine knows about users' programs: their settings, and what their units tell it.
+//! The engine's view of users' programs: their settings, and what their units report.
 
 use crate::record::End;
 use crate::resources::Request;
@@ -63,15 +63,15 @@ pub struct Annotations {
 /// A hyperparameter that a function has asked for.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Suggestion {
-    /// What it allowed.
+    /// The range that it asked for.
     #[n(0)]
     pub domain: Domain,
-    /// What it was given.
+    /// The value that it was given.
     #[n(1)]
     pub value: Value,
 }
 
-/// What user code is told before the first unit of an epoch.
+/// The context that user code receives before the first unit of an epoch.
 #[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
 pub struct History {
     /// The metrics of the epoch before, for a class's `end_epoch`.

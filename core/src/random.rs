@@ -1,11 +1,11 @@
-//! Seeded dice: of samplers and of simulated worlds. Whoever has the same seed throws the same.
+//! The seeded RNG of samplers and simulations. The same seed always gives the same sequence.
 
 use crate::seed::Seed;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use std::ops::RangeInclusive;
 
-/// A seeded generator.
+/// A seeded ChaCha8 random number generator.
 #[derive(Debug, Clone)]
 pub struct Random(ChaCha8Rng);
 
@@ -16,12 +16,12 @@ impl From<Seed> for Random {
 }
 
 impl Random {
-    /// A generator with a small seed.
+    /// A generator from a 64-bit seed.
     pub fn new(seed: u64) -> Self {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }
 
-    /// A whole number from `range`.
+    /// A uniform integer in `range`.
     pub fn from(&mut self, range: RangeInclusive<u64>) -> u64 {
         let width = range.end() - range.start() + 1;
         range.start() + self.0.next_u64() % width
@@ -32,12 +32,12 @@ impl Random {
         self.real() < probability
     }
 
-    /// A number in [0, 1).
+    /// A uniform number in [0, 1).
     pub fn real(&mut self) -> f64 {
         (self.0.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// A number from the normal distribution of mean 0 and deviation 1 (Box and Muller).
+    /// A standard normal sample, by the Box-Muller transform.
     pub fn normal(&mut self) -> f64 {
         let radius = libm::sqrt(-2.0 * libm::log(1.0 - self.real()));
         radius * libm::cos(std::f64::consts::TAU * self.real())

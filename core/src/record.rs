@@ -1,5 +1,5 @@
-//! The records of a study: what can happen to it, and how that becomes bytes and back. They say what
-//! was decided and what was done; replaying them recomputes no decision.
+//! The journal records of a study, and their encoding. They state what was decided and done;
+//! replaying them recomputes no decision.
 
 mod manifest;
 
@@ -20,13 +20,12 @@ use thiserror::Error;
 /// The version of the record format that this build writes and reads.
 pub const FORMAT: u16 = Format::NEWEST as u16;
 
-/// A record and the moment at which it was decided.
+/// A record and the time at which it was decided.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Entry {
-    /// When, on the leader's clock.
+    /// The time on the leader's clock.
     #[n(0)]
     pub at: Moment,
-    /// What.
     #[n(1)]
     pub record: Record,
 }
@@ -43,7 +42,7 @@ pub enum Record {
         /// Its term, higher than all before.
         #[n(0)]
         term: Term,
-        /// The class of its arithmetic: nodes of one class produce the same bits.
+        /// Its numerics class: nodes of one class produce bit-identical results.
         #[n(1)]
         numerics: Digest,
     },
@@ -56,15 +55,15 @@ pub enum Record {
         /// Complete: defaults, fixed settings and the sampled point.
         #[n(1)]
         config: Config,
-        /// The trial that it goes on from, and the epoch at whose end that one was; `None` if it
-        /// begins with untrained weights.
+        /// The donor trial and the epoch of the checkpoint that it starts from; `None` if it starts
+        /// untrained.
         #[n(2)]
         from: Option<(TrialId, Epoch)>,
     },
-    /// Somebody wants this configuration to be tried next.
+    /// A user enqueued this configuration to be tried next.
     #[n(3)]
     ConfigEnqueued {
-        /// As far as they said.
+        /// The values that the user gave; may be partial.
         #[n(0)]
         config: Config,
         /// The idempotency key of the request, if it had one.
@@ -72,10 +71,10 @@ pub enum Record {
         #[serde(skip)]
         key: Option<Digest>,
     },
-    /// The study may go on for longer, or not for as long.
+    /// The study's budget was raised or lowered.
     #[n(4)]
     BudgetChanged {
-        /// The new budget as a whole.
+        /// The complete new budget.
         #[n(0)]
         budget: Budget,
         /// The idempotency key of the request, if it had one.
@@ -95,26 +94,22 @@ pub enum Record {
         /// The epoch just validated.
         #[n(1)]
         epoch: Epoch,
-        /// What becomes of the trial.
         #[n(2)]
         decision: Decision,
     },
-    /// A try of a unit failed.
+    /// An attempt at a unit failed.
     #[n(7)]
     UnitFailed {
-        /// Which unit.
         #[n(0)]
         unit: Unit,
-        /// Which try.
+        /// Identifies the attempt.
         #[n(1)]
         fence: Fence,
-        /// Where.
         #[n(2)]
         slot: SlotId,
-        /// Why.
         #[n(3)]
         failure: Failure,
-        /// If the unit was lost: what became of others meanwhile.
+        /// If the unit was lost: how other nodes fared at the time.
         #[n(4)]
         others: Others,
         /// What its function had added to the trial by then.
@@ -122,13 +117,12 @@ pub enum Record {
         #[serde(skip)]
         annotations: Option<Annotations>,
     },
-    /// A trial's newer checkpoints are gone; it goes on from an older one.
+    /// A trial's newer checkpoints are lost; it resumes from an older one.
     #[n(8)]
     TrialRolledBack {
-        /// The trial.
         #[n(0)]
         trial: TrialId,
-        /// The epoch it goes on in.
+        /// The epoch in which it resumes.
         #[n(1)]
         epoch: Epoch,
         /// How many partitions of that epoch stay visited.
@@ -138,40 +132,35 @@ pub enum Record {
     /// A trial will not run again.
     #[n(9)]
     TrialEnded {
-        /// The trial.
         #[n(0)]
         trial: TrialId,
-        /// How it ended.
         #[n(1)]
         end: End,
     },
     /// No unit starts until the study is resumed.
     #[n(10)]
     StudyPaused {
-        /// Why, in words.
         #[n(0)]
         cause: Pause,
     },
-    /// The study goes on.
+    /// The study resumed after a pause.
     #[n(11)]
     StudyResumed,
-    /// The study is over.
+    /// The study ended.
     #[n(12)]
     StudyEnded {
-        /// Why.
         #[n(0)]
         cause: Conclusion,
     },
     /// A failed trial runs again: from its checkpoint if that was kept, else from its start.
     #[n(13)]
     TrialRetried {
-        /// The trial.
         #[n(0)]
         trial: TrialId,
     },
 }
 
-/// What a study is made of.
+/// The definition of a study.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Creation {
     /// What is searched and how.
@@ -192,13 +181,12 @@ pub struct Creation {
     pub stated: Option<BTreeSet<String>>,
 }
 
-/// The result of a unit that counts.
+/// The accepted result of a unit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Commit {
-    /// Which unit.
     #[n(0)]
     pub unit: Unit,
-    /// Which try.
+    /// Identifies the attempt.
     #[n(1)]
     pub fence: Fence,
     /// Where it ran.
@@ -216,13 +204,13 @@ pub struct Commit {
     pub numerics: Option<Digest>,
 }
 
-/// What a policy says at an epoch boundary.
+/// A policy's decision at an epoch boundary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Decision {
-    /// Train on.
+    /// Keep training.
     #[n(0)]
     Continue,
-    /// Stop the trial here.
+    /// Prune the trial.
     #[n(1)]
     Stop,
 }
@@ -233,13 +221,13 @@ pub enum End {
     /// It ran all its epochs.
     #[n(0)]
     Completed,
-    /// The policy stopped it.
+    /// The policy pruned it.
     #[n(1)]
     Stopped,
     /// The study's budget ran out first.
     #[n(2)]
     OutOfBudget,
-    /// It cannot go on.
+    /// It failed permanently.
     #[n(3)]
     Failed(#[n(0)] Failure),
     /// The study was cancelled.
@@ -247,27 +235,27 @@ pub enum End {
     Cancelled,
 }
 
-/// Why a study stands still.
+/// Why a study is paused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Pause {
-    /// Somebody asked for it.
+    /// A user requested it.
     #[n(0)]
     Requested,
-    /// No living node can store checkpoints.
+    /// No live node has space for checkpoints.
     #[n(1)]
     StorageFull(#[n(0)] String),
     /// A partition has no holder left.
     #[n(2)]
     DataLost(#[n(0)] String),
-    /// No living node can use its storage.
+    /// No live node can use its storage.
     #[n(3)]
     StorageBroken(#[n(0)] String),
-    /// A source file is not what the study started with.
+    /// A source file has changed since the study started.
     #[n(4)]
     CodeChanged(#[n(0)] String),
 }
 
-/// Why a study is over.
+/// Why a study ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Conclusion {
     /// All trials of the budget (or of the grid) have ended.
@@ -279,10 +267,10 @@ pub enum Conclusion {
     /// The budget of computing time is spent.
     #[n(2)]
     ComputeSpent,
-    /// A trial is as good as was wanted.
+    /// A trial has reached `budget.target`.
     #[n(3)]
     TargetReached,
-    /// Somebody cancelled it.
+    /// A user cancelled it.
     #[n(4)]
     Cancelled,
     /// A trial failed with [`Failure::Misread`] before any completed. No value counts.
@@ -290,7 +278,7 @@ pub enum Conclusion {
     Misread,
 }
 
-/// Bytes that are not a record.
+/// Why bytes could not be decoded as a record.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecodeError {
     /// Written by a newer Wallaby.

@@ -1,5 +1,6 @@
-//! Studies without training: an engine drives one node in virtual time, and what a trial comes to after
-//! each epoch is looked up. Shows what samplers and policies are worth, and what waiting costs them.
+//! Benchmarks samplers and policies without training: an engine drives one node in virtual time,
+//! and each epoch's result is looked up. Also measures the idle time that waiting for results
+//! causes.
 
 mod curves;
 
@@ -20,30 +21,29 @@ const EPOCH_MILLIS: f64 = 1_000.0;
 
 const NODE: NodeId = NodeId(1);
 
-/// What is studied, and on what.
+/// A study to replay, and its simulated node.
 pub struct Replay<'a> {
     /// The study; its objective is looked up.
     pub spec: Spec,
     /// Slots of the only node.
     pub slots: u32,
-    /// Epochs that may be trained in all, if they take equally long.
+    /// The total budget in epochs of average duration.
     pub epochs: u64,
-    /// An epoch of the slowest trials takes so many times as long as one of the fastest; 1 for trials
-    /// that are alike.
+    /// The ratio of the slowest trials' epoch time to the fastest trials'; 1 if all are equal.
     pub unevenness: f64,
-    /// The objective of a configuration after each epoch. NaN, and an end before the last epoch, say
-    /// that training failed there.
+    /// A configuration's learning curve. NaN, or a curve that ends early, means that training
+    /// failed there.
     pub curve: &'a dyn Fn(&Config) -> &'a [f64],
 }
 
-/// What came of it.
+/// The result of a replay.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Replayed {
     /// The best value of the objective that was seen; `None` if no epoch was trained.
     pub best: Option<f64>,
-    /// How many trials were begun.
+    /// How many trials were started.
     pub trials: u32,
-    /// Which part of the time slots were idle.
+    /// The fraction of slot time that was idle.
     pub idle: f64,
 }
 
@@ -75,7 +75,7 @@ impl Replay<'_> {
         world.outcome()
     }
 
-    /// How long an epoch of a trial takes: chance decides, whatever the configuration.
+    /// A trial's epoch time: pseudo-random, and independent of its configuration.
     fn epoch_millis(&self, trial: u32) -> u64 {
         let chance = f64::from(trial.wrapping_mul(0x9E37_79B9) >> 8) / f64::from(1 << 24);
         let least = 2.0 / (1.0 + self.unevenness);
@@ -103,14 +103,14 @@ fn creation(spec: Spec) -> Creation {
     }
 }
 
-/// The node and the engine that uses it.
+/// The simulated node and its engine.
 struct World<'a> {
     replay: Replay<'a>,
     engine: Engine,
     now: Moment,
     agenda: BTreeMap<(Moment, u64), Event>,
     planned: u64,
-    /// Milliseconds that slots have computed, all together.
+    /// The total compute time of all slots, in milliseconds.
     busy: u64,
 }
 
@@ -120,7 +120,8 @@ impl World<'_> {
         self.agenda.insert((Moment(self.now.0 + delay), self.planned), event);
     }
 
-    /// Tells the engine the next event and does what it wants; false if nothing will ever happen.
+    /// Delivers the next event and executes the engine's commands. Returns false if there are no
+    /// more events.
     fn step(&mut self) -> bool {
         let next = self.agenda.first_key_value().map(|((at, _), _)| *at);
         let wake = self.engine.wake_at().filter(|wake| next.is_none_or(|next| *wake < next));
@@ -184,7 +185,7 @@ impl World<'_> {
         );
     }
 
-    /// The unit ends now instead of later.
+    /// Stops a unit before its scheduled end.
     fn stop(&mut self, attempt: Try) {
         let is_it =
             |event: &Event| matches!(event, Event::UnitFinished(other, _) if *other == attempt);

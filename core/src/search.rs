@@ -1,7 +1,6 @@
-//! Samplers: who proposes configurations. A sampler is a pure function of the space, the seed, what
-//! may be known of the trials before, and the number of the new trial; it keeps nothing and counts
-//! nothing. It sees a unit cube, and results of which less is better: domains and directions are
-//! settled before it is asked.
+//! Samplers propose configurations. A sampler is a pure function of the space, the seed, the
+//! visible history and the new trial's number; it has no state. It works in the unit cube and
+//! always minimises: domains and directions are mapped before it is called.
 
 mod ask_and_tell;
 mod cma_es;
@@ -44,20 +43,21 @@ pub use sobol::{MAX_DIMENSIONS, Sobol};
 pub use spread::Spread;
 pub use tpe::Tpe;
 
-/// So often a point is drawn anew if it breaks a constraint.
+/// How often a point that violates a constraint is redrawn.
 const DRAWS_MAX: u32 = 10_000;
 
-/// So many trials cover the space evenly before anything is learned from them.
+/// The default size of the initial design: trials that cover the space evenly before results are
+/// used.
 pub const FIRST: usize = 10;
 
-/// What a sampler may look at.
+/// The inputs of one proposal.
 #[derive(Debug, Clone, Copy)]
 pub struct Ask<'a> {
     /// The search space; names are the identity of parameters.
     pub space: &'a Space,
-    /// The study's fixed settings: constraints may speak of them.
+    /// The study's fixed settings, which constraints may refer to.
     pub models: &'a Models,
-    /// The trials before, and what may be known of them.
+    /// The earlier trials, with their visible outcomes.
     pub history: &'a History,
     /// The study's seed.
     pub seed: u64,
@@ -72,14 +72,15 @@ pub trait Sampler: Send + Sync {
     /// The searched part of the configuration of trial `ask.trial`; `None` if there is none left.
     fn propose(&self, ask: &Ask<'_>) -> Option<Config>;
 
-    /// Whether its proposals follow from results, but for the [`FIRST`]: then a study waits for some.
+    /// Whether its proposals after the first [`FIRST`] depend on results, so that a study must wait
+    /// for some.
     fn learns(&self) -> bool {
         false
     }
 }
 
 impl Ask<'_> {
-    /// The dice of this trial for a purpose.
+    /// This trial's RNG for a named purpose.
     pub fn dice(&self, purpose: &str) -> Dice {
         Seed::of_trial_number(self.seed, self.trial).child(purpose).into()
     }
@@ -94,8 +95,8 @@ impl Ask<'_> {
             || self.space.permits(&self.models.complete(config.clone()))
     }
 
-    /// A configuration that somebody wants, with what it lacks drawn so that all of it is there and the
-    /// constraints hold, as far as that can be.
+    /// Completes a user's partial configuration with random values, such that its parameters are
+    /// active and the constraints hold, if possible.
     pub fn completed(&self, wanted: &Config) -> Config {
         let mut dice = self.dice("wanted");
         let mut draw = || {
@@ -113,8 +114,8 @@ impl Ask<'_> {
         if fits(&first) { first } else { others.find(fits).unwrap_or(first) }
     }
 
-    /// The point of the configuration that a point leads to: what is one of several lies in the
-    /// middle of its part, what is not there is NaN.
+    /// Snaps a point to its configuration: discrete values move to the centre of their cell, and
+    /// inactive parameters become NaN.
     pub fn settled(&self, point: &[f64]) -> Point {
         self.space.point_of(&self.space.config_at(point))
     }

@@ -1,4 +1,4 @@
-//! The conformance suite of samplers, and what is particular to each.
+//! The conformance suite of non-adaptive samplers, and tests of each.
 
 use super::*;
 use crate::space::{Domain, Scale};

@@ -1,4 +1,4 @@
-//! Where every random number of a study comes from: seeds derived by hashing names.
+//! The source of all of a study's randomness: seeds derived by hashing labels.
 //! There is no generator with hidden state; the same names always give the same seed.
 
 use crate::ids::{Epoch, PartitionId, TrialId};
@@ -23,7 +23,7 @@ impl Seed {
         Self::of_trial_number(study_seed, trial.0)
     }
 
-    /// The same of the trial of this number.
+    /// The same, from a plain trial number.
     pub fn of_trial_number(study_seed: u64, trial: u32) -> Self {
         let hasher = Hasher::new("trial").number(study_seed).number(u64::from(trial));
         Self(*hasher.finish().as_bytes())
@@ -53,7 +53,7 @@ impl Seed {
     }
 }
 
-/// Length-prefixed hashing under a domain name, so that no two kinds of seed can meet.
+/// Length-prefixed hashing with domain separation, so that different kinds of seed never collide.
 struct Hasher(blake3::Hasher);
 
 impl Hasher {

@@ -1,9 +1,10 @@
-//! A whole cluster in a simulated world: the product's own leaders, nodes and catalog on machines
-//! with disks, in virtual time and with seeded faults.
+//! Deterministic simulation of a whole cluster. The real leader, node and catalog state machines
+//! run on simulated machines and disks, in virtual time, with seeded fault injection.
 //!
-//! First the cluster is founded, then studies run. One seed is one history, the same on every run. Authority is an oracle: only the leader of the
-//! newest term may append, but earlier ones go on deciding until they hear of it. An auditor looks
-//! at every step, an oracle at the end.
+//! The cluster first bootstraps and then runs studies. The same seed always gives the same history.
+//! Consensus is idealised: only the leader of the newest term may append, but deposed leaders keep
+//! deciding until they find out. An auditor checks every step, and an oracle checks the final
+//! state.
 
 mod auditor;
 mod authority;
@@ -31,27 +32,27 @@ pub use unequal::Unequal;
 use std::collections::VecDeque;
 use thiserror::Error;
 
-/// How many lines a trace goes back unless told otherwise.
+/// The default number of lines that a trace keeps.
 const TRACE_LINES: usize = 60;
 
-/// A history that broke a promise.
+/// A simulation that violated an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("seed {seed}: {what} (step {step}, {millis} ms)")]
 pub struct Failed {
-    /// The seed that gives the same history again.
+    /// The seed that reproduces it.
     pub seed: u64,
     /// How many steps had been taken.
     pub step: u64,
     /// The virtual time.
     pub millis: u64,
-    /// Which promise, and how it was broken.
+    /// A description of the violation.
     pub what: String,
 }
 
-/// What one simulated history of a cluster came to.
+/// Statistics of a completed simulation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// Events, letters and faults that took place.
+    /// Events, messages and faults that were processed.
     pub steps: u64,
     /// Studies that ended.
     pub studies: u64,
@@ -59,31 +60,31 @@ pub struct Outcome {
     pub commits: u64,
     /// Faults injected.
     pub faults: u64,
-    /// Machines that were lost for good.
+    /// Machines that were lost permanently.
     pub vanished: u64,
-    /// Nodes that began to vote in place of others.
+    /// Nodes that replaced a voter.
     pub replaced: u64,
-    /// Clusters founded.
+    /// Clusters that were bootstrapped.
     pub founded: u64,
-    /// Letters that were lost.
+    /// Messages that were lost.
     pub lost: u64,
-    /// Letters that were delivered twice.
+    /// Messages that were delivered twice.
     pub duplicates: u64,
     /// Trials rolled back to an older checkpoint.
     pub rollbacks: u64,
     /// Leaders that took over from another.
     pub elections: u64,
-    /// Blobs that came to a node from another one.
+    /// Blobs transferred between nodes.
     pub moved: u64,
     /// Blobs removed from nodes.
     pub released: u64,
     /// Studies deleted by their users.
     pub deleted: u64,
-    /// Units that found their data gone when they began.
+    /// Units whose data was missing when they started.
     pub bare: u64,
-    /// Units that were given up because they made no progress.
+    /// Units that were abandoned because they made no progress.
     pub abandoned: u64,
-    /// Processes that a unit has taken down.
+    /// Processes that a unit crashed.
     pub crashes: u64,
     /// Epochs that restarted programs trained again.
     pub repeated_epochs: u64,
@@ -121,7 +122,7 @@ impl std::ops::AddAssign for Outcome {
     }
 }
 
-/// The last steps of a history, one a line.
+/// The last steps of a simulation, one per line.
 #[derive(Debug, Clone)]
 pub struct Trace {
     lines: VecDeque<String>,
@@ -153,18 +154,18 @@ impl Trace {
     }
 }
 
-/// Runs the history of `seed` to its end.
+/// Simulates the random scenario of `seed`.
 ///
 /// # Errors
-/// The first broken promise.
+/// The first invariant violation.
 pub fn simulate(seed: u64) -> Result<Outcome, Failed> {
     run(seed, Scenario::draw(seed), None)
 }
 
-/// The same, and notes the last steps in `trace`.
+/// Like [`simulate`], and records the last steps in `trace`.
 ///
 /// # Errors
-/// The first broken promise.
+/// The first invariant violation.
 pub fn retrace(seed: u64, trace: &mut Trace) -> Result<Outcome, Failed> {
     run(seed, Scenario::draw(seed), Some(trace))
 }
@@ -172,7 +173,7 @@ pub fn retrace(seed: u64, trace: &mut Trace) -> Result<Outcome, Failed> {
 /// Runs a given scenario with the randomness of `seed`.
 ///
 /// # Errors
-/// The first broken promise.
+/// The first invariant violation.
 pub fn run(
     seed: u64,
     scenario: Scenario,
@@ -183,7 +184,7 @@ pub fn run(
     Ok(Outcome { founded, ..outcome })
 }
 
-/// What a node computes from a state: a pure function, as the real one is.
+/// The output of a simulated unit. Like real training, it is a pure function of its input.
 #[cfg(test)]
 pub(crate) fn computed(
     unit: crate::unit::Unit,

@@ -1,4 +1,4 @@
-//! Three hundred clusters, and the ones that once found a bug.
+//! Runs 300 random simulations, and the seeds that once found a bug.
 
 #[path = "simulation_tests/unequal.rs"]
 mod unequal;
@@ -23,7 +23,7 @@ fn three_hundred_clusters_keep_every_promise() {
     assert!(sum(|o| o.vanished) > 50 && sum(|o| o.replaced) > 50);
 }
 
-/// Four nodes of one slot, one study whose units take 6 s, and nothing that goes wrong.
+/// Four single-slot nodes, one study whose units take 6 s, and no faults.
 fn calm(trials: u32, epochs: u32) -> Scenario {
     let mut scenario = Scenario::draw_without_programs(0);
     let machine = MachineSpec { slots: 1, slowness: 1.0, joins_at: 0 };
@@ -64,15 +64,15 @@ const MINUTE: u64 = 60_000;
 
 #[test]
 fn twenty_minutes_of_kills_every_five_seconds_fail_no_trial_and_the_study_gets_on() {
-    // Nodes that are back at once, and nodes of which three of four may be away.
+    // Nodes that restart at once, and downtimes in which three of four may be offline.
     for away_millis in [1_000, 15_000] {
         let kills = Kills { every_millis: 5_000, until_millis: 20 * MINUTE, away_millis };
         let scenario = Scenario { kills: Some(kills), ..calm(12, 6) };
         for seed in 0..10 {
-            // The judge wants every trial completed, with the state of an undisturbed run.
+            // The oracle requires every trial to complete with the checkpoint of a fault-free run.
             let outcome = history_of(seed, &scenario);
             assert!(outcome.faults > 150, "{outcome:?}");
-            // Undisturbed it takes a little more than 12 minutes.
+            // Without faults it takes a little more than 12 minutes.
             assert!(outcome.millis < 30 * MINUTE, "seed {seed}: {outcome:?}");
         }
     }

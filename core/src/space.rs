@@ -1,6 +1,6 @@
-//! The search space: a domain for each searched parameter, keyed by name, when each of them is there,
-//! and what they must satisfy together. Maps points of the unit cube onto configurations; where the
-//! numbers come from is the samplers' affair.
+//! The search space: a domain for each searched parameter, the conditions under which parameters
+//! are active, and constraints across them. Maps points of the unit cube to configurations;
+//! samplers choose the points.
 
 mod domain;
 mod dynamic;
@@ -19,27 +19,27 @@ pub struct Space {
     /// The searched parameters.
     #[n(0)]
     pub domains: BTreeMap<String, Domain>,
-    /// When a parameter is there, if not always: all of its conditions must hold.
+    /// The conditions of conditional parameters. A parameter is active if all of its conditions
+    /// hold.
     #[n(1)]
     pub conditions: BTreeMap<String, Vec<Condition>>,
-    /// What every configuration satisfies.
+    /// The constraints that every configuration must satisfy.
     #[n(2)]
     pub constraints: Vec<Constraint>,
 }
 
-/// Another parameter is there and has one of these values.
+/// Holds if another parameter is active and has one of these values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Condition {
-    /// The other parameter.
+    /// The parent parameter.
     #[n(0)]
     pub parameter: String,
-    /// The values.
     #[n(1)]
     pub values: Vec<Value>,
 }
 
-/// A place in the unit cube: for each parameter, by name, a number from 0 to 1, or NaN if the
-/// parameter is not there.
+/// A point in the unit cube: for each parameter in name order, a number from 0 to 1, or NaN if it
+/// is inactive.
 pub type Point = Vec<f64>;
 
 impl Space {
@@ -64,13 +64,12 @@ impl Space {
         config
     }
 
-    /// The configuration at a point. Coordinates of parameters that are not there have no meaning.
+    /// The configuration at a point. The coordinates of inactive parameters are ignored.
     pub fn config_at(&self, point: &[f64]) -> Config {
         self.at(|at, _| if point[at].is_nan() { 0.5 } else { point[at] })
     }
 
-    /// Where a configuration lies. What it lacks, or has out of range or against its conditions, is
-    /// not there.
+    /// A configuration's point. Missing, out-of-range and inactive parameters are NaN.
     pub fn point_of(&self, config: &Config) -> Point {
         let place = |(name, domain): (&String, &Domain)| {
             let value = config.get(name).filter(|_| self.is_there(name, config));
@@ -84,15 +83,15 @@ impl Space {
         self.constraints.iter().all(|constraint| constraint.permits(config))
     }
 
-    /// Leaves out what is not there.
+    /// Removes the inactive parameters.
     pub fn leave_out(&self, config: &mut Config) {
         let absent = self.conditions.keys().filter(|name| !self.is_there(name, config));
         let absent: Vec<&String> = absent.collect();
         absent.into_iter().for_each(|name| drop(config.remove(name)));
     }
 
-    /// Whether the conditions of a parameter hold, and those of the parameters that they speak of.
-    /// Conditions lead nowhere in a circle, see [`Space::circle`].
+    /// Whether a parameter's conditions hold, and those of its parents. Conditions must be acyclic,
+    /// see [`Space::circle`].
     fn is_there(&self, name: &str, config: &Config) -> bool {
         self.conditions.get(name).into_iter().flatten().all(|condition| {
             let value = config.get(&condition.parameter);
@@ -108,7 +107,7 @@ impl Space {
         self.domains.values().try_fold(1u64, each)
     }
 
-    /// A parameter whose conditions lead back to itself, or to a parameter that is not searched.
+    /// A parameter whose conditions are cyclic, or refer to a parameter that is not searched.
     pub fn circle(&self) -> Option<&str> {
         let leads_nowhere = |name: &&String| {
             let mut reached = vec![name.as_str()];

@@ -1,5 +1,5 @@
-//! What a study is, as far as core decides anything from it: search, objective, budget, order.
-//! Where the data lies and what device computes is not core's to know; see the study file.
+//! The part of a study's definition that core's decisions depend on: search, objective, budget and
+//! partition order. Data locations and devices belong to the study file.
 
 mod check;
 mod search;
@@ -33,26 +33,26 @@ pub struct Spec {
     /// What is searched and how.
     #[n(3)]
     pub search: Search,
-    /// What is best.
+    /// The primary objective.
     #[n(4)]
     pub objective: Objective,
-    /// What else is to be good: the best trials are then those that no other beats in everything.
+    /// Further objectives. With any, the best trials are those on the Pareto front.
     #[n(5)]
     pub others: Vec<Objective>,
-    /// What the metrics of a usable model satisfy.
+    /// Constraints on the metrics; a result that violates one is infeasible.
     #[n(6)]
     pub limits: Vec<Constraint>,
     /// When to stop.
     #[n(7)]
     pub budget: Budget,
-    /// In which order a trial meets the partitions.
+    /// The order in which a trial visits the partitions.
     #[n(8)]
     pub order: Order,
     /// Which of a trial's values ranks it; `None` for its best epoch.
     #[n(9)]
     #[serde(skip)]
     pub ranking: Option<Ranking>,
-    /// The best checkpoints of so many top trials are kept; `None` keeps only the winner's.
+    /// How many top trials keep their best checkpoints; `None` keeps only the winner's.
     #[n(10)]
     #[serde(skip)]
     pub keep: Option<u32>,
@@ -64,7 +64,7 @@ pub struct Spec {
     #[n(12)]
     #[serde(skip)]
     pub scheduling: Option<Scheduling>,
-    /// Predictions average up to so many top trials; `None` for the best one alone.
+    /// The most top trials that predictions average; `None` for the best one alone.
     #[n(13)]
     #[serde(skip)]
     pub average: Option<u32>,
@@ -96,7 +96,7 @@ pub enum Ranking {
 }
 
 impl Spec {
-    /// A random search that minimises `loss` and stops nothing; the rest is set by whoever wants more.
+    /// A random search that minimises `loss` without pruning. Callers set further fields as needed.
     pub fn new(name: &str, space: Space, trials: u32, epochs: u32) -> Self {
         Self {
             name: name.to_owned(),
@@ -121,7 +121,7 @@ impl Spec {
         self.trials_max_besides(0)
     }
 
-    /// The same if somebody wants so many configurations besides those of a grid.
+    /// The same with `wanted` enqueued configurations in addition to a grid's points.
     pub(crate) fn trials_max_besides(&self, wanted: u64) -> u64 {
         let grid = match self.search.sampler {
             SamplerKind::Grid => self.search.space.grid_len().map(|it| it.saturating_add(wanted)),
@@ -160,13 +160,13 @@ impl Spec {
         self.scheduling.as_ref().is_none_or(|it| !it.no_backups)
     }
 
-    /// All objectives, the first first.
+    /// All objectives, the primary one first.
     pub fn objectives(&self) -> impl Iterator<Item = &Objective> {
         std::iter::once(&self.objective).chain(&self.others)
     }
 }
 
-/// What is optimised: a metric of the validation, at the best epoch of a trial.
+/// What is optimised: a validation metric, by default at a trial's best epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Objective {
     /// The name of the metric, for example `accuracy`.
@@ -197,7 +197,7 @@ impl Direction {
         }
     }
 
-    /// The value that every other one is better than.
+    /// The worst possible value.
     pub fn worst(self) -> f64 {
         match self {
             Direction::Maximize => f64::NEG_INFINITY,
@@ -205,7 +205,7 @@ impl Direction {
         }
     }
 
-    /// The value such that less is better.
+    /// Converts a value to a cost, of which lower is better.
     pub fn cost(self, value: f64) -> f64 {
         match self {
             Direction::Maximize => -value,
@@ -225,25 +225,25 @@ impl Direction {
 /// When the study ends.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Budget {
-    /// At most so many trials; `None` for the whole grid.
+    /// The most trials; `None` for the whole grid.
     #[n(0)]
     pub trials: Option<u32>,
-    /// Epochs of a trial that is not stopped.
+    /// The epochs of a trial that is not pruned.
     #[n(1)]
     pub epochs: u32,
-    /// No new unit starts after so many seconds of running time; interruptions do not count.
+    /// No new unit starts after this many seconds of running time; interruptions do not count.
     #[n(2)]
     pub wall_clock_seconds: Option<u64>,
-    /// No new unit starts after all units together have taken so many seconds.
+    /// No new unit starts after all units together have taken this many seconds.
     #[n(3)]
     pub compute_seconds: Option<u64>,
     /// The study ends when a trial reaches this value of the objective.
     #[n(4)]
     pub target: Option<f64>,
-    /// A unit that makes no progress for so long counts as hung; one whose duration is known, sooner.
+    /// A unit that makes no progress for this long counts as hung; sooner if its duration is known.
     #[n(5)]
     pub stall_seconds: u32,
-    /// A trial fails once it has trained for so many seconds.
+    /// A trial fails once it has trained for this many seconds.
     #[n(6)]
     pub trial_timeout_seconds: Option<u64>,
     /// A fixed lag that has replaced the study's own rule.
@@ -253,7 +253,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// So many trials of so many epochs, without any other limit.
+    /// A budget of trials and epochs, without any other limit.
     pub fn new(trials: u32, epochs: u32) -> Self {
         Self {
             trials: Some(trials),
@@ -268,10 +268,10 @@ impl Budget {
     }
 }
 
-/// How long a unit may make no progress unless it is said otherwise.
+/// The default stall timeout, in seconds.
 pub const STALL_SECONDS: u32 = 600;
 
-/// In which order a trial meets the partitions of an epoch.
+/// The order in which a trial visits the partitions in an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Order {
     /// A fixed cycle that starts at `trial mod partitions`: results do not depend on timing.

@@ -1,5 +1,5 @@
-//! A study as the journal tells it: a fold over records and nothing else.
-//! A record that contradicts the records before it is refused and named, never half applied.
+//! A study's state, as a fold over its journal records. A record that contradicts the earlier ones
+//! is rejected with a reason, and never half applied.
 
 mod apply;
 mod ensemble;
@@ -22,25 +22,22 @@ use crate::value::Config;
 use standings::Standings;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Where a study stands.
+/// A study's lifecycle phase.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Phase {
     /// Units may start.
     Running,
     /// Nothing starts until it is resumed.
     Paused(Pause),
-    /// Over.
+    /// The study has ended.
     Ended(Conclusion),
 }
 
-/// A unit that was lost with what ran it.
+/// A unit that was lost with its node or trainer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Loss {
-    /// When.
     pub at: Moment,
-    /// Where.
     pub node: NodeId,
-    /// Of which trial.
     pub trial: TrialId,
     /// The unit had failed more than once before: it may have been the cause.
     pub suspect: bool,
@@ -49,17 +46,16 @@ pub struct Loss {
 /// The numerics class of all units of format 1, whose kernels no later build has.
 pub const FORMAT_1_CLASS: Digest = Digest([0xf1; 32]);
 
-/// So many losses are remembered.
+/// How many losses are remembered.
 const LOSSES_MAX: usize = 32;
 
 /// The state of a study.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Study {
-    /// What it is made of.
+    /// Its definition.
     pub creation: Creation,
     /// All trials, by number.
     pub trials: Vec<Trial>,
-    /// Where it stands.
     pub phase: Phase,
     /// The current term.
     pub term: Term,
@@ -71,17 +67,17 @@ pub struct Study {
     pub other_numerics: BTreeSet<Digest>,
     /// Which nodes fail where others succeed.
     pub health: Health,
-    /// How many units were committed, those rolled back included.
+    /// How many units were committed, including those rolled back.
     pub commits: u64,
     /// Running time so far: interruptions and pauses do not count.
     pub active_millis: u64,
-    /// How long all units that count have taken together.
+    /// The total duration of all committed units.
     pub compute_millis: u64,
     /// Configurations to be tried before the sampler proposes any.
     pub enqueued: VecDeque<Config>,
     /// The keys of the requests that have changed its budget or enqueued a configuration.
     pub idempotency_keys: BTreeSet<Digest>,
-    /// How many trials there are whose configurations somebody wanted.
+    /// How many trials were started from enqueued configurations.
     pub wanted: u32,
     /// Recorded epochs that were trained again, after a restart or a rollback.
     pub repeated_epochs: u64,
@@ -95,17 +91,18 @@ pub struct Study {
     ended_with: usize,
     /// See [`Study::fails_always`].
     fails_always: bool,
-    /// What trials came to at each epoch, from the first.
+    /// The results of all trials at each epoch, from the first.
     standings: Vec<Standings>,
-    /// The last units that were lost, the oldest first.
+    /// The most recently lost units, oldest first.
     losses: VecDeque<Loss>,
     /// The trial with the best objective.
     best: Option<(TrialId, Best)>,
-    /// The moment of the last record that counts for `active_millis`.
+    /// The time of the last record that counts for `active_millis`.
     clock: Option<Moment>,
     /// With shards: the partitions at which consecutive trials start their cycle.
     starts: Vec<u32>,
-    /// What the last proposal before a change of the lag rested on. Later ones do not forget it.
+    /// How many trials the last proposal before a change of the lag could see. Later proposals
+    /// never see fewer.
     rested_on: u32,
 }
 
@@ -146,7 +143,7 @@ impl Study {
     /// Folds a whole journal.
     ///
     /// # Errors
-    /// The place of the first contradicting record, and what is wrong with it.
+    /// The index of the first contradicting record, and what is wrong with it.
     pub fn replay(entries: &[Entry]) -> Result<Self, (usize, Contradiction)> {
         let first = entries.first().map(|entry| &entry.record);
         let Some(Record::StudyCreated(creation)) = first else {
@@ -159,8 +156,7 @@ impl Study {
         Ok(study)
     }
 
-    /// The largest number of trials that there can be by now: what somebody wants to be tried comes on
-    /// top of a grid.
+    /// The current maximum number of trials. Enqueued configurations come on top of a grid.
     pub fn trials_max(&self) -> u64 {
         let wanted = u64::from(self.wanted) + self.enqueued.len() as u64;
         self.creation.spec.trials_max_besides(wanted)
@@ -183,7 +179,7 @@ impl Study {
         hop::open_steps(self.creation.spec.order, start, &trial.visited, self.partitions())
     }
 
-    /// What a class or function is told before a trial's next unit.
+    /// The context that a class or function receives before a trial's next unit.
     pub fn history(&self, trial: &Trial) -> Option<History> {
         if !self.creation.spec.workload().is_scheduled_as_program() || !trial.visited.is_empty() {
             return None;
@@ -209,18 +205,18 @@ impl Study {
         self.trials.iter().filter(|trial| trial.end.is_none())
     }
 
-    /// What all trials came to that have validated `epoch`, if any has.
+    /// The results of all trials that have validated `epoch`, if any has.
     pub fn standings(&self, epoch: Epoch) -> Option<&Standings> {
         self.standings.get(epoch.0.checked_sub(1)? as usize)
     }
 
-    /// The last units that were lost with what ran them, the oldest first.
+    /// The most recently lost units, oldest first.
     pub fn losses(&self) -> impl Iterator<Item = &Loss> {
         self.losses.iter()
     }
 
-    /// Every blob that the study may still need: its data, the best state, and the checkpoints from
-    /// which trials may go on.
+    /// Every blob that the study may still need: its data, the best checkpoint, and those from
+    /// which trials may resume.
     pub fn blobs(&self) -> BTreeSet<Digest> {
         let data = self.creation.manifest.blobs().map(|it| it.digest);
         let lasting = self.trials.iter().flat_map(Trial::lasting);
@@ -251,7 +247,8 @@ impl Study {
         self.active_millis.saturating_add(since)
     }
 
-    /// How many trials, from the first on, the proposal of `trial` rests on if it is past the design.
+    /// How many of the first trials the proposal of `trial` depends on, once past the initial
+    /// design.
     pub(crate) fn rests_on(&self, trial: u32) -> u32 {
         let Spec { search, budget, .. } = &self.creation.spec;
         let changed = budget.lag.map(|lag| trial.saturating_sub(lag));

@@ -1,4 +1,4 @@
-//! What a study is after a journal: progress, results, ranking, running time.
+//! A study's state after replaying a journal: progress, results, ranking, running time.
 //! Contradictions and roll-backs have files of their own.
 
 #[path = "study_tests/contradictions.rs"]

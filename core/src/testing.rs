@@ -11,7 +11,7 @@ use crate::study::Study;
 use crate::unit::{Metrics, Output, Step, Unit};
 use crate::value::Config;
 
-/// A study of random search without parameters that minimises `loss` and stops nothing.
+/// A random search without parameters or pruning that minimises `loss`.
 pub(crate) fn creation(trials: u32, epochs: u32, partitions: u32) -> Creation {
     let blob = |name: String| Blob { digest: Digest::of(name.as_bytes()), rows: 10, bytes: 100 };
     let spec = Spec { seed: 7, ..Spec::new("test", Space::default(), trials, epochs) };
@@ -32,7 +32,7 @@ pub(crate) fn creation(trials: u32, epochs: u32, partitions: u32) -> Creation {
     }
 }
 
-/// The state of a trial after so many partitions of an epoch.
+/// The checkpoint of a trial after `visited` partitions of an epoch.
 pub(crate) fn state(trial: u32, epoch: u32, visited: u32) -> Digest {
     Digest::of(format!("trial {trial} epoch {epoch} visited {visited}").as_bytes())
 }
@@ -54,8 +54,7 @@ pub(crate) fn fence(term: u64, attempt: u64) -> Fence {
     Fence { term: Term(term), attempt }
 }
 
-/// A node of so many slots that is the first holder of these partitions, and has the validation
-/// rows.
+/// The offer of a node that is the primary holder of these partitions and has the validation rows.
 pub(crate) fn offer(slots: u32, partitions: impl IntoIterator<Item = u32>) -> Offer {
     let partitions = partitions.into_iter().map(|p| (PartitionId(p), 0)).collect();
     Offer { slots, partitions, validation: true }
@@ -112,7 +111,7 @@ pub(crate) fn term_began(term: u64) -> Record {
     Record::TermBegan { term: Term(term), numerics: Digest::of(b"numerics") }
 }
 
-/// The records of one whole epoch of a trial in rotation, up to the decision to go on.
+/// The records of one whole epoch of a trial in rotation, including the decision to continue.
 pub(crate) fn epoch_of(trial: u32, epoch: u32, partitions: u32, loss: f64) -> Vec<Record> {
     let visit = |at: u32| {
         let partition = (trial + at) % partitions;
@@ -131,12 +130,12 @@ pub(crate) fn journal(creation: Creation, records: Vec<Record>) -> Vec<Entry> {
     records.zip(0..).map(|(record, at)| Entry { at: Moment(at), record }).collect()
 }
 
-/// The study that a journal of these records tells of.
+/// The study that results from a journal of these records.
 pub(crate) fn study(creation: Creation, records: Vec<Record>) -> Study {
     Study::replay(&journal(creation, records)).expect("a test's journal is sound")
 }
 
-/// The number of records in a journal of so many records after the creation.
+/// The length of a journal with the creation and `records` more records.
 pub(crate) fn recorded(records: usize) -> Seq {
     Seq(records as u64 + 1)
 }

@@ -1,5 +1,5 @@
-//! One trial as the journal tells it: configuration, progress, checkpoints, results.
-//! Changed only by folding records; says what may come next but never chooses.
+//! One trial's state: configuration, progress, checkpoints, results. It changes only by applying
+//! records; it validates the next step but never chooses it.
 
 mod annotations;
 mod ranking;
@@ -20,24 +20,23 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many of its newest checkpoints a trial remembers; the leader decides which of them are kept.
 const RECENT: usize = 8;
 
-/// A stored state of a trial.
+/// A trial's checkpoint, with the progress at which it was taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The blob.
+    /// The blob's digest.
     pub state: Digest,
-    /// Its size.
     pub bytes: u64,
     /// The epoch in which it was made.
     pub epoch: Epoch,
     /// How many partitions of that epoch it has seen.
     pub visited: u32,
-    /// The node that made it.
+    /// The node that produced it.
     pub node: NodeId,
 }
 
 impl Checkpoint {
-    /// Where a trial stands that goes on from here: in the middle of the epoch, or at the
-    /// beginning of the next one.
+    /// The epoch and number of visited partitions at which a trial resumes from it: mid-epoch, or
+    /// at the start of the next epoch.
     pub fn resumes_at(&self, partitions: u32) -> (Epoch, u32) {
         if self.visited >= partitions {
             (Epoch(self.epoch.0 + 1), 0)
@@ -47,14 +46,13 @@ impl Checkpoint {
     }
 }
 
-/// What an epoch of a trial came to.
+/// The result of one epoch of a trial.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EpochResult {
-    /// Which epoch.
     pub epoch: Epoch,
     /// The validation metrics and `train_loss`, the mean loss over the rows trained on.
     pub metrics: Metrics,
-    /// The state that was measured.
+    /// The checkpoint that was validated.
     pub state: Digest,
     /// What the trial is compared by, if it has the study's objective.
     pub standing: Option<Standing>,
@@ -67,37 +65,39 @@ pub struct Trial {
     pub id: TrialId,
     /// Its complete configuration.
     pub config: Config,
-    /// The trial whose state it goes on from, and the epoch at whose end that one was.
+    /// In a population: the donor trial, and the epoch of the checkpoint that this one started
+    /// from.
     pub from: Option<(TrialId, Epoch)>,
-    /// How it ended; `None` while it is under way.
+    /// How it ended; `None` while it is active.
     pub end: Option<End>,
     /// The epoch it is in, from 1.
     pub epoch: Epoch,
     /// The partitions visited in this epoch, in order.
     pub visited: Vec<PartitionId>,
-    /// Checkpoints that a live trial may go on from, oldest first: the last epoch boundary and the
-    /// newest ones. Most of them are no longer kept, see [`Trial::needed`].
+    /// The checkpoints that an active trial may resume from, oldest first: the last epoch boundary
+    /// and the newest ones. Most are no longer stored, see [`Trial::needed`].
     pub checkpoints: Vec<Checkpoint>,
-    /// States at the ends of epochs that other trials may still go on from.
+    /// End-of-epoch checkpoints that PBT successors may still start from.
     pub pinned: Vec<Checkpoint>,
     /// Validated epochs, in order.
     pub results: Vec<EpochResult>,
-    /// What ranks it.
+    /// The result that ranks it.
     pub best: Option<Best>,
     /// Whether the current epoch is validated and waits for the policy.
     pub undecided: bool,
-    /// The last epoch that the policy has decided; it is not asked again after a roll-back.
+    /// The last epoch that the policy has decided; it is not decided again after a rollback.
     pub decided: Epoch,
-    /// The units that have failed and are still to be done, perhaps after older ones that a
-    /// roll-back has brought back.
+    /// The failure counts of units that are still to be done, perhaps after older units that a
+    /// rollback has reopened.
     pub troubles: BTreeMap<Unit, Trouble>,
-    /// The newest failed try: those up to it are overtaken.
+    /// The fence of the newest failed attempt; attempts up to it are superseded.
     pub failed: Option<Fence>,
     /// The attempt that was last lost with its node. If it is also `failed`, it may still be running.
     pub(crate) lost: Option<Fence>,
-    /// The unit that has last failed with an error that may be the node's, and where it has.
+    /// The unit that last failed with an error that may be a node's fault, and the nodes on which
+    /// it failed.
     pub(crate) failed_on: Option<(Unit, BTreeSet<NodeId>)>,
-    /// The newest state ever committed: what the trial ends with.
+    /// The newest committed checkpoint: the trial's final one once it has ended.
     pub last_state: Option<Digest>,
     /// How its program finished, once it has.
     pub exit: Option<Exit>,
@@ -155,7 +155,7 @@ impl Trial {
         }
     }
 
-    /// A trial that goes on from a state of `donor`.
+    /// A trial that starts from a checkpoint of `donor`.
     pub(crate) fn after(id: TrialId, config: Config, donor: TrialId, state: Checkpoint) -> Self {
         let epoch = Epoch(state.epoch.0 + 1);
         let from = Some((donor, state.epoch));
@@ -168,7 +168,7 @@ impl Trial {
         }
     }
 
-    /// The epoch after which its own history begins.
+    /// The epoch after which its own results start: 0, or the epoch of its donor's checkpoint.
     pub fn born(&self) -> Epoch {
         self.from.map_or(Epoch(0), |(_, epoch)| epoch)
     }
@@ -184,7 +184,7 @@ impl Trial {
         self.best_override.iter().chain(&self.results).find(|result| result.epoch == best.epoch)
     }
 
-    /// The checkpoint that the next unit starts from; `None` for the untrained state.
+    /// The checkpoint that the next unit starts from; `None` for an untrained model.
     pub fn newest(&self) -> Option<&Checkpoint> {
         self.checkpoints.last()
     }
@@ -194,7 +194,7 @@ impl Trial {
         self.visited.len() >= partitions as usize
     }
 
-    /// Why `unit` cannot be this trial's next, `None` if it can.
+    /// Why `unit` cannot be this trial's next; `None` if it can.
     pub fn objection(&self, unit: &Unit, partitions: u32) -> Option<String> {
         if self.end.is_some() {
             return Some("the trial has ended".to_owned());
@@ -219,12 +219,12 @@ impl Trial {
         }
     }
 
-    /// The partitions visited in the epoch before, as far as they are still of use.
+    /// The partitions visited in the previous epoch, while a rollback may need them.
     pub fn visited_before(&self) -> &[PartitionId] {
         &self.earlier.0
     }
 
-    /// Takes in a result that [`Trial::objection`] has no objection to.
+    /// Applies a result that [`Trial::objection`] accepts.
     pub(crate) fn commit(&mut self, commit: &Commit, spec: &Spec, loss_breaks_ties: bool) {
         self.troubles.remove(&commit.unit);
         self.failed_on.take_if(|(unit, _)| *unit == commit.unit);
@@ -267,9 +267,9 @@ impl Trial {
         self.rank_epoch(spec, loss_breaks_ties);
     }
 
-    /// Remembers the newest checkpoints and the newest one of an earlier epoch: the state that this
-    /// epoch began with. What was visited is known of this epoch and the one before, so of those
-    /// further back only the ends are of use.
+    /// Keeps the recent checkpoints, and the one that this epoch started from. Visits are only
+    /// known for this epoch and the previous one, so of older epochs only the final checkpoints are
+    /// useful.
     fn prune(&mut self) {
         let all = std::mem::take(&mut self.checkpoints);
         let boundary = all.iter().rposition(|c| c.epoch < self.epoch);
@@ -282,8 +282,8 @@ impl Trial {
         self.checkpoints = (0..all.len()).filter(kept).map(|at| all[at]).collect();
     }
 
-    /// The checkpoints that are always kept: the newest two, and the state that this epoch began
-    /// with.
+    /// The checkpoints that are always kept: the newest two, and the one that this epoch started
+    /// from.
     pub fn needed(&self) -> impl Iterator<Item = &Checkpoint> {
         let newest = self.checkpoints.len().saturating_sub(2);
         let boundary = self.checkpoints.iter().rposition(|c| c.epoch < self.epoch);
@@ -291,8 +291,8 @@ impl Trial {
         numbered.filter(move |(at, _)| *at >= newest || Some(*at) == boundary).map(|(_, c)| c)
     }
 
-    /// The checkpoints that stay when the trial has ended: others may go on from them, and it itself if
-    /// the study gets more epochs or it is retried. A top trial also keeps its best one.
+    /// The checkpoints that outlive the trial: those that successors may start from, and its last
+    /// one in case it gets more epochs or is retried. A top trial also keeps its best one.
     pub fn lasting(&self) -> impl Iterator<Item = &Checkpoint> {
         let keeps_newest = match self.end {
             None => false,
@@ -302,7 +302,8 @@ impl Trial {
         self.pinned.iter().chain(&self.kept_best).chain(self.newest().filter(|_| keeps_newest))
     }
 
-    /// Whether it has failed and can run again. A successor in a population has lost its start.
+    /// Whether it has failed and can run again. A PBT successor cannot, because its starting
+    /// checkpoint is gone.
     pub fn can_retry(&self) -> bool {
         matches!(self.end, Some(End::Failed(_))) && self.from.is_none()
     }
@@ -323,8 +324,8 @@ impl Trial {
         }
     }
 
-    /// What the trial is compared by after one more epoch. A model that breaks the study's limits is
-    /// worse than any other.
+    /// The values that policies compare after one more epoch. An infeasible result is worse than
+    /// any other.
     fn standing(&self, new: &Metrics, is_usable: bool, objective: &Objective) -> Option<Standing> {
         if !is_usable {
             let worst = objective.direction.worst();
@@ -337,31 +338,31 @@ impl Trial {
         Some(Standing { objective: *new.get(&objective.metric)?, mean })
     }
 
-    /// What the trial came to at an epoch, if it has validated that.
+    /// The trial's result at an epoch, if it has validated it.
     pub fn standing_at(&self, epoch: Epoch) -> Option<Standing> {
         let own = epoch.0.checked_sub(self.born().0)?.checked_sub(1)?;
         self.results.get(own as usize)?.standing
     }
 
-    /// Others may go on from the state that it has now.
+    /// Pins its newest checkpoint, so that successors may start from it.
     pub(crate) fn pin(&mut self) {
-        // After a rollback the epoch is trained again, in free order to another state.
+        // After a rollback the epoch is retrained, and in free order gives a different checkpoint.
         self.pinned.retain(|checkpoint| checkpoint.epoch != self.epoch);
         self.pinned.extend(self.newest().copied());
     }
 
-    /// Whether another trial may start from its state after `epoch`: not while a rollback has undone
-    /// that epoch.
+    /// Whether another trial may start from its checkpoint after `epoch`: not while a rollback has
+    /// undone that epoch.
     pub(crate) fn can_donate(&self, epoch: Epoch) -> bool {
         epoch <= self.last_epoch() && self.pinned.iter().any(|checkpoint| checkpoint.epoch == epoch)
     }
 
-    /// Nobody will go on from its states up to this epoch any more.
+    /// Unpins its checkpoints up to and including this epoch.
     pub(crate) fn unpin(&mut self, through: Epoch) {
         self.pinned.retain(|checkpoint| checkpoint.epoch > through);
     }
 
-    /// The trial is over: what it could have rolled back to is of no use any more.
+    /// Ends the trial and drops its rollback data.
     pub(crate) fn finish(&mut self, end: End) {
         let cut_short = end == End::OutOfBudget;
         self.end = Some(end);
@@ -376,7 +377,7 @@ impl Trial {
         self.settle_config();
     }
 
-    /// Whether the trial has ended and would go on if it had so many epochs.
+    /// Whether the trial has ended and would resume with a budget of `epochs`.
     pub fn may_go_on(&self, epochs: u32) -> bool {
         match self.end {
             Some(End::OutOfBudget) => true,
@@ -385,8 +386,8 @@ impl Trial {
         }
     }
 
-    /// The study has so many epochs for each trial now: one that had come to the end of fewer, or was
-    /// cut short by the study's end, is under way again. Whether this one is.
+    /// Reopens the trial if it had completed fewer than `epochs`, or was cut short by the study's
+    /// end. Returns whether it was reopened.
     pub(crate) fn go_on(&mut self, epochs: u32) -> bool {
         if !self.may_go_on(epochs) {
             return false;
@@ -401,7 +402,7 @@ impl Trial {
         self.undecided = self.results.last().is_some_and(|result| result.epoch == self.epoch);
     }
 
-    /// Takes in that a try has failed.
+    /// Records a failed attempt.
     pub(crate) fn fail(&mut self, unit: Unit, fence: Fence, failure: &Failure, others: Others) {
         self.troubles.entry(unit).or_default().add(failure, others);
         self.failed = self.failed.max(Some(fence));
@@ -413,13 +414,12 @@ impl Trial {
         self.failed_on.get_or_insert((unit, BTreeSet::new())).1.insert(node);
     }
 
-    /// How often in a row a unit of it has failed that is still to be done: of several, the one that
-    /// has failed most often.
+    /// The highest number of consecutive failures of any unit that is still to be done.
     pub fn failures(&self) -> u32 {
         self.troubles.values().map(|trouble| trouble.failures).max().unwrap_or_default()
     }
 
-    /// Takes in the policy's decision about the current epoch.
+    /// Applies the policy's decision about the current epoch.
     pub(crate) fn decide(&mut self, decision: Decision) {
         self.undecided = false;
         self.decided = self.decided.max(self.epoch);
@@ -429,14 +429,15 @@ impl Trial {
         }
     }
 
-    /// Forgets everything after (`epoch`, `visited`), except the best epoch: it was measured, and
-    /// its state is kept apart from the trial's own checkpoints. Of those before it only
-    /// what the epoch began with is left.
+    /// Discards everything after (`epoch`, `visited`), except the best epoch, whose checkpoint is
+    /// kept separately. Of the checkpoints before that point, only the one that the epoch started
+    /// from remains.
     pub(crate) fn roll_back(&mut self, epoch: Epoch, visited: u32) {
         self.lost = None;
         let kept = |c: &Checkpoint| (c.epoch, c.visited) <= (epoch, visited);
         self.checkpoints.retain(kept);
-        // Whether others before are still kept is not known here; what this epoch began with is.
+        // It is not known here whether earlier checkpoints are still stored, except this epoch's
+        // input.
         let last = self.checkpoints.len().saturating_sub(1);
         let boundary = self.checkpoints.iter().rposition(|c| c.epoch < epoch);
         let boundary = boundary.filter(|_| epoch == self.epoch);
@@ -460,8 +461,8 @@ impl Trial {
         self.results.retain(|result| result.epoch < epoch);
     }
 
-    /// Whether the trial can go on in `epoch` after `visited` partitions: there is a checkpoint of
-    /// exactly that progress (or it is the very beginning), and it is known what was visited.
+    /// Whether the trial can resume in `epoch` after `visited` partitions: there is a checkpoint
+    /// with exactly that progress (or it is the very start), and the visited partitions are known.
     pub(crate) fn can_roll_back(&self, epoch: Epoch, visited: u32, partitions: u32) -> bool {
         let known = match self.epoch.0.checked_sub(epoch.0) {
             Some(0) => self.visited.len(),

@@ -1,24 +1,23 @@
-//! What is known of a unit that fails again and again, and whether it takes its nodes down.
+//! Counts the failures of a unit, and decides whether it is what crashes its nodes.
 //!
-//! Nodes die of other causes than the units that they run. So it is looked how the other nodes fare:
-//! where they die as well, it takes many losses in a row until they can be no accident, and where
-//! they live on, few.
+//! Nodes also fail for reasons other than their units, so the other nodes serve as a control group.
+//! If they fail too, it takes many consecutive losses to rule out chance; if they survive, few.
 
 use crate::unit::Failure;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-/// A trial ends when so many losses of a unit in a row would be bad luck only once in so many cases:
-/// 16 losses of which nothing else is known.
+/// A trial fails when its consecutive losses would happen by chance only once in this many cases:
+/// 16 losses if nothing else is known.
 const CASES: f64 = 65_536.0;
 
-/// What became of the other nodes around the time at which a unit was lost.
+/// How the other nodes fared around the time at which a unit was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
 pub struct Others {
-    /// Nodes that were there all the time.
+    /// Nodes that stayed up.
     #[n(0)]
     pub stayed: u32,
-    /// Nodes that were lost, for no reason that this trial could have given.
+    /// Nodes that were lost for reasons unrelated to this trial.
     #[n(1)]
     pub lost: u32,
 }
@@ -26,20 +25,20 @@ pub struct Others {
 /// The failures of a unit that is still to be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Trouble {
-    /// All of them.
+    /// All failures.
     pub failures: u32,
-    /// How many were the model's own: panics, and tries that hung.
+    /// Those in the model's own code: panics, killed programs and hung attempts.
     pub panics: u32,
-    /// How often the state that it starts from could not be had.
+    /// How often its input checkpoint was unusable.
     pub unusable: u32,
-    /// How often it was lost with what ran it.
+    /// How often it was lost with its node or trainer.
     pub losses: u32,
-    /// What became of the others, over all of these losses.
+    /// How other nodes fared, summed over these losses.
     others: Others,
 }
 
 impl Trouble {
-    /// Takes in another failure.
+    /// Counts another failure.
     pub(crate) fn add(&mut self, failure: &Failure, others: Others) {
         self.failures += 1;
         match failure {
@@ -53,10 +52,10 @@ impl Trouble {
         }
     }
 
-    /// Whether so many losses in a row can be no bad luck.
+    /// Whether this many consecutive losses are too unlikely to be chance.
     pub(crate) fn is_no_accident(&self) -> bool {
         let (stayed, lost) = (f64::from(self.others.stayed), f64::from(self.others.lost));
-        // Laplace's rule of succession: how likely it is that a node is lost in such a time.
+        // Laplace's rule of succession: the probability that a node is lost in such a period.
         let likely = (lost + 1.0) / (lost + stayed + 2.0);
         let losses = i32::try_from(self.losses).unwrap_or(i32::MAX);
         likely.powi(losses) * CASES <= 1.0
@@ -67,7 +66,8 @@ impl Trouble {
 mod tests {
     use super::*;
 
-    /// After how many losses a trial ends, if each time so many others stay and are lost.
+    /// The number of losses that fails a trial, if `stayed` other nodes survive and `lost` fail
+    /// each time.
     fn ends_after(stayed: u32, lost: u32) -> Option<u32> {
         let mut trouble = Trouble::default();
         (1..=1_000).find(|_| {

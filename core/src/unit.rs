@@ -11,7 +11,7 @@ use std::fmt;
 /// Named measurements of one unit or one epoch, for example `loss` or `accuracy`.
 pub type Metrics = BTreeMap<String, f64>;
 
-/// What a unit does with the trial's state.
+/// What a unit does with the trial's checkpoint.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode,
 )]
@@ -19,7 +19,7 @@ pub enum Step {
     /// One sequential training pass over a partition.
     #[n(0)]
     Train(#[n(0)] PartitionId),
-    /// Measures the state on the validation rows; the state does not change.
+    /// Evaluates the checkpoint on the validation rows, without changing it.
     #[n(1)]
     Validate,
 }
@@ -38,7 +38,7 @@ impl fmt::Display for Step {
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode, Decode,
 )]
 pub struct Unit {
-    /// The trial whose state is restored.
+    /// The trial whose checkpoint it starts from.
     #[n(0)]
     pub trial: TrialId,
     /// The epoch it belongs to, from 1.
@@ -58,10 +58,10 @@ impl fmt::Display for Unit {
 /// What a finished unit produced.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Output {
-    /// The trial's state afterwards; for a validation the state that was measured.
+    /// The output checkpoint; for a validation, the one that was evaluated.
     #[n(0)]
     pub state: Digest,
-    /// Size of that state.
+    /// The checkpoint's size.
     #[n(1)]
     pub bytes: u64,
     /// Training: `loss` (mean over the rows) and `rows`. Validation: the problem's metrics.
@@ -91,26 +91,26 @@ impl Output {
 /// Why a unit did not finish.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Failure {
-    /// The loss or the weights are no longer finite. The same again would give the same.
+    /// The loss or the weights are no longer finite. A retry would fail the same way.
     #[n(0)]
     Diverged(#[n(0)] String),
-    /// The model refuses its configuration or its data, or the user's program has failed by itself. The same
-    /// again on that node would give the same.
+    /// The model rejects its configuration or data, or the user's program has failed by itself. A
+    /// retry on that node would fail the same way.
     #[n(1)]
     Refused(#[n(0)] String),
     /// The model's code panicked.
     #[n(2)]
     Panicked(#[n(0)] String),
-    /// The user's program was ended from outside.
+    /// The user's program was killed from outside.
     #[n(3)]
     Program(#[n(0)] String),
     /// The trainer died with the unit.
     #[n(4)]
     TrainerLost,
-    /// The node has no room for the checkpoint.
+    /// The node has no space for the checkpoint.
     #[n(5)]
     StorageFull(#[n(0)] String),
-    /// The trial's state is damaged or missing on the node.
+    /// The trial's checkpoint is corrupt or missing on the node.
     #[n(6)]
     StateUnusable {
         /// Which checkpoint.
@@ -120,13 +120,13 @@ pub enum Failure {
         #[n(1)]
         detail: String,
     },
-    /// The node cannot read or write its storage, for another reason than want of space.
+    /// The node cannot read or write its storage, for a reason other than lack of space.
     #[n(7)]
     StorageBroken(#[n(0)] String),
-    /// The node's copy of the partition (or of the validation rows) is damaged or missing.
+    /// The node's copy of the partition (or of the validation rows) is corrupt or missing.
     #[n(8)]
     DataUnusable(#[n(0)] String),
-    /// It was told to end before it was done: no fault of its own.
+    /// It was stopped on request, through no fault of its own.
     #[n(9)]
     Stopped,
     /// It made no progress for too long.
@@ -135,7 +135,7 @@ pub enum Failure {
     /// A program's output cannot be read unambiguously, so its earlier values are not trusted either.
     #[n(11)]
     Misread(#[n(0)] String),
-    /// A source file is not what the study started with.
+    /// A source file has changed since the study started.
     #[n(12)]
     CodeChanged(#[n(0)] String),
 }

@@ -14,13 +14,13 @@ pub enum Value {
     /// `true` or `false`.
     #[n(0)]
     Bool(#[n(0)] bool),
-    /// A whole number.
+    /// An integer.
     #[n(1)]
     Int(#[n(0)] i64),
     /// A finite real number.
     #[n(2)]
     Float(#[n(0)] f64),
-    /// A word, for example the name of an activation.
+    /// A string, for example the name of an activation.
     #[n(3)]
     Text(#[n(0)] String),
     /// A list, for example the widths of hidden layers.
@@ -44,7 +44,7 @@ impl Value {
         }
     }
 
-    /// The whole number, if this is an `Int`, or a `Float` without a fraction.
+    /// The integer, if this is an `Int`, or a `Float` without a fraction.
     pub fn as_i64(&self) -> Option<i64> {
         match self {
             Value::Int(number) => Some(*number),
@@ -55,7 +55,7 @@ impl Value {
         }
     }
 
-    /// The word, if this is a `Text`.
+    /// The string, if this is a `Text`.
     pub fn as_text(&self) -> Option<&str> {
         match self {
             Value::Text(text) => Some(text),
@@ -71,7 +71,7 @@ impl Value {
         }
     }
 
-    /// What kind of value this is, in the words of the study file.
+    /// The value's type, as error messages about the study file name it.
     pub fn kind(&self) -> &'static str {
         match self {
             Value::Bool(_) => "true or false",
@@ -85,7 +85,7 @@ impl Value {
 }
 
 impl fmt::Display for Value {
-    /// As in a study file, texts without quotes: `0.001`, `adam`, `[64, 32]`.
+    /// As in a study file, but strings without quotes: `0.001`, `adam`, `[64, 32]`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Value::Bool(flag) => write!(f, "{flag}"),

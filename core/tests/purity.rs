@@ -1,11 +1,11 @@
-//! Core stays pure: no runtime, no storage, no clock and no randomness of the machine among its
-//! dependencies, and no way to them in its sources.
+//! Core stays pure: its dependencies include no runtime, storage, clock or OS randomness, and its
+//! sources use none.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Crates that act, or that know a clock or the randomness of the operating system.
+/// Crates that do I/O, or use a clock or the operating system's randomness.
 const ACTING: [&str; 13] = [
     "burn",
     "chrono",

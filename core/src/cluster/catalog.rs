@@ -1,4 +1,4 @@
-//! The cluster as its journal tells it: a fold over records and nothing else.
+//! The cluster's replicated state: a pure fold over the records of its journal.
 
 use super::diary::Diary;
 use super::label::Label;
@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
 use thiserror::Error;
 
-/// A study of the cluster.
+/// A study's entry in the [`Catalog`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Listed {
-    /// The study as its records tell it.
+    /// The study's state after all its records.
     pub study: Study,
     /// When it was created.
     pub created: Moment,
@@ -24,24 +24,24 @@ pub struct Listed {
     pub records: u64,
     /// Its share of the slots is proportional to this.
     pub priority: u32,
-    /// What users want of it.
+    /// The desired state that users requested.
     pub wanted: Wanted,
-    /// What people say of it.
+    /// User-supplied metadata.
     pub label: Label,
-    /// How many records it had when it came to rest last; 0 if it never did.
+    /// Its record count when it last paused or ended; 0 if it never did.
     pub rested: u64,
-    /// How it rested then, and after how many units.
+    /// The phase it entered then, and its number of committed units.
     rest: Option<(Discriminant<Phase>, u64)>,
-    /// Up to which of its records the address that it names was told of it.
+    /// Its record count at the last webhook notification.
     pub told: u64,
     /// Which nodes hold its partitions.
     pub placement: Placement,
 }
 
-/// Everything the journal of a cluster tells.
+/// The state of a cluster, derived from its journal.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Catalog {
-    /// Without those that were removed: nothing is left of them but their numbers.
+    /// Excludes removed studies. Their ids are not reused.
     studies: BTreeMap<StudyId, Listed>,
     next_study: StudyId,
     diary: Diary,
@@ -54,22 +54,17 @@ pub struct Catalog {
 pub enum CatalogError {
     /// The record does not fit its study.
     #[error("{study}: {contradiction}")]
-    Study {
-        /// Which study.
-        study: StudyId,
-        /// What is wrong.
-        contradiction: Contradiction,
-    },
-    /// Studies are numbered in order, and begin with their creation.
+    Study { study: StudyId, contradiction: Contradiction },
+    /// The study does not exist. Study ids increase, and a study's first record is its creation.
     #[error("a record of {0}, which does not exist")]
     Unknown(StudyId),
 }
 
 impl Catalog {
-    /// Takes in the next record.
+    /// Applies the next record.
     ///
     /// # Errors
-    /// A record that contradicts those before it; nothing is changed then.
+    /// Fails if the record contradicts earlier ones. The catalog is then unchanged.
     pub fn apply(&mut self, record: &ClusterRecord) -> Result<(), CatalogError> {
         match record {
             ClusterRecord::Founded { cluster, voters, after } => {
@@ -79,7 +74,7 @@ impl Catalog {
                 self.members.name(*node, name.clone(), *at);
             }
             ClusterRecord::MembersOrdered(order) => self.members.obey(*order),
-            // The records of studies that were removed may have left the journal.
+            // Compaction may have dropped the records of removed studies, so ids can have gaps.
             ClusterRecord::Study { study: id, entry } => match &entry.record {
                 Record::StudyCreated(creation) if *id >= self.next_study => {
                     let study = Study::new((**creation).clone());
@@ -108,7 +103,8 @@ impl Catalog {
                     listed.records += 1;
                     let rests = listed.study.phase != Phase::Running;
                     let rest = Some((discriminant(&listed.study.phase), listed.study.commits));
-                    // It may be led again and come to the same at once.
+                    // A reopened study may end again at once in the same state. That is not a new
+                    // stop.
                     if rests && listed.rest != rest {
                         (listed.rest, listed.rested) = (rest, listed.records);
                     }
@@ -142,42 +138,42 @@ impl Catalog {
         self.studies.get_mut(&id).ok_or(CatalogError::Unknown(id))
     }
 
-    /// The number of the next study.
+    /// The id of the next study.
     pub fn next_study(&self) -> StudyId {
         self.next_study
     }
 
-    /// What has happened lately.
+    /// The event log.
     pub fn diary(&self) -> &Diary {
         &self.diary
     }
 
-    /// All studies that were not removed, by number.
+    /// All studies that were not removed, ordered by id.
     pub fn studies(&self) -> impl Iterator<Item = (StudyId, &Listed)> {
         self.studies.iter().map(|(id, listed)| (*id, listed))
     }
 
-    /// The study of this number.
+    /// The study with this id.
     pub fn study(&self, id: StudyId) -> Option<&Listed> {
         self.studies.get(&id)
     }
 
-    /// The study of this name.
+    /// The study with this name.
     pub fn named(&self, name: &str) -> Option<(StudyId, &Listed)> {
         self.studies().find(|(_, listed)| listed.study.creation.spec.name == name)
     }
 
-    /// The name of a node, as far as the journal knows it.
+    /// The name of a node, if the journal has recorded it.
     pub fn node_name(&self, node: NodeId) -> Option<&str> {
         self.members.named(node).map(|named| named.name.as_str())
     }
 
-    /// Who may use the cluster from a browser, by name.
+    /// The dashboard's user accounts, by name.
     pub fn users(&self) -> &BTreeMap<String, User> {
         &self.users
     }
 
-    /// Who belongs to the cluster.
+    /// The cluster's membership.
     pub fn members(&self) -> &Members {
         &self.members
     }

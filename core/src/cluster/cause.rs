@@ -1,96 +1,85 @@
-//! Why a study gets no further, in words that name what is missing and what would help.
+//! Explains why a study is stalled: what is missing, and how to fix it.
 
 use crate::ids::{Digest, TrialId};
 use crate::unit::Unit;
 use std::fmt;
 
-/// A reason why a study gets no further.
+/// A reason why a study makes no progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
-    /// Too few voters are there: nothing can be recorded.
+    /// There is no quorum, so nothing can be recorded.
     NoMajority {
-        /// How many voters there are.
+        /// The total number of voters.
         voters: usize,
-        /// Those that are not heard.
+        /// The names of the unreachable voters.
         missing: Vec<String>,
     },
     /// No node has a readable copy of some data.
     DataLost {
         /// Which data: `partition 3`, `validation`.
         data: Vec<String>,
-        /// Nodes that should have it and are there: their copies are damaged or gone.
+        /// Live nodes that should have it, but whose copies are corrupt or missing.
         there: Vec<String>,
-        /// Nodes that should have it and are away.
+        /// Offline nodes that should have it.
         away: Vec<String>,
     },
-    /// The data is somewhere, but not where the study can be computed, and does not fit there.
+    /// The data exists only on nodes that cannot run the study, and fits on none that can.
     NoRoomForData {
-        /// Which data.
         data: String,
-        /// Its size.
         bytes: u64,
-        /// The most that a node can take which computes the study.
+        /// The most free space, in bytes, on any node that can run the study.
         room: u64,
     },
-    /// Only nodes of one numerics class give the study's results, and none is there.
+    /// No live node has the study's numerics class.
     NoNodeOfClass {
-        /// The class.
         class: Digest,
-        /// How many nodes of other classes are there.
+        /// The number of live nodes in other classes.
         others: usize,
     },
-    /// The nodes that could compute the study take no units.
+    /// None of the nodes that could run the study accepts units.
     NoOpenNode {
-        /// The nodes that are about to leave.
         draining: Vec<String>,
-        /// The nodes that do not answer.
+        /// The nodes that are suspected to have failed.
         silent: Vec<String>,
     },
     /// No node runs programs and has the resources of one trial.
     NoResources,
-    /// What is left to do needs a node that is quarantined.
-    Quarantined {
-        /// The quarantined nodes.
-        nodes: Vec<String>,
-    },
+    /// The remaining work needs a quarantined node.
+    Quarantined { nodes: Vec<String> },
     /// Nodes cannot store checkpoints.
     NoSpace {
-        /// The nodes.
         nodes: Vec<String>,
-        /// What the last one said.
+        /// The most recent error message.
         said: String,
     },
-    /// Other studies have all slots.
+    /// Other studies occupy all slots.
     NoFreeSlot {
-        /// The study.
+        /// The stalled study's name.
         study: String,
         /// Its priority.
         priority: u32,
-        /// The others, with their priorities.
+        /// The other studies' names and priorities.
         others: Vec<(String, u32)>,
     },
-    /// A unit is lost again and again with what runs it.
+    /// A unit is repeatedly lost along with its trainer or node.
     UnitsLost {
-        /// Of which trial.
         trial: TrialId,
-        /// How often in a row.
+        /// The number of consecutive losses.
         losses: u32,
     },
     /// A unit takes much longer than others did.
     SlowUnit {
-        /// Which one.
         unit: Unit,
-        /// Where it runs.
         node: String,
-        /// For how long it has run, in milliseconds.
+        /// Its elapsed time.
         millis: u64,
-        /// How long units took before, in milliseconds.
+        /// The typical duration of earlier units.
         usual_millis: u64,
     },
 }
 
 impl Cause {
-    /// The word for it that programs can rely on.
+    /// A stable, machine-readable identifier.
     pub fn word(&self) -> &'static str {
         match self {
             Cause::NoMajority { .. } => "no_majority",
@@ -107,7 +96,7 @@ impl Cause {
         }
     }
 
-    /// The names of the nodes that it is about.
+    /// The names of the affected nodes.
     pub fn nodes(&self) -> Vec<String> {
         match self {
             Cause::NoMajority { missing, .. } => missing.clone(),
@@ -119,7 +108,7 @@ impl Cause {
         }
     }
 
-    /// What would help.
+    /// A suggested fix.
     pub fn help(&self) -> String {
         match self {
             Cause::NoMajority { missing, .. } => {
@@ -242,7 +231,7 @@ impl fmt::Display for Cause {
     }
 }
 
-/// So many things are named, the others counted.
+/// The maximum number of names in a list. The rest are only counted.
 const NAMED_MAX: usize = 8;
 
 /// `a`, `a and b`, `a, b and c`.

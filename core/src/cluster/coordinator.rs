@@ -1,4 +1,4 @@
-//! The leader's decisions: an engine for each study, and what the studies share.
+//! The leader's state machine: one engine per study, and the state that the studies share.
 
 mod causes;
 mod classes;
@@ -46,39 +46,37 @@ use notes::Notes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use studies::Studies;
 
-/// How long a holder of data may be away before another node takes its place.
+/// How long a data holder may be offline before another node replaces it.
 const REPLACE_MILLIS: u64 = 10_000;
 
-/// How long data that was promised a study stays, while it is being uploaded.
+/// How long data that is being uploaded for a new study is protected from garbage collection.
 const RESERVED_MILLIS: u64 = 3_600_000;
 
-/// What concerns all trials or all data is gone through at most once in this time, however many
-/// nodes come and go.
+/// The minimum interval between full scans of all trials or all data, however many nodes join and
+/// leave.
 const REVIEW_MILLIS: u64 = 250;
 
-/// The deciding half of a cluster's leader, for one term.
+/// The state machine of the cluster's leader, for one term.
 pub struct Coordinator {
     term: Term,
     numerics: Digest,
     replicas: u32,
-    /// The node that gets a copy of every checkpoint that closes an epoch.
+    /// The node that gets a copy of every end-of-epoch checkpoint.
     archive: Option<NodeId>,
-    /// When it began to lead.
     began: Moment,
     now: Moment,
     studies: Studies,
-    /// Whose units the slots run.
+    /// The study that occupies each busy slot.
     slots: BTreeMap<SlotId, StudyId>,
     names: BTreeMap<NodeId, String>,
     hosts: Hosts,
-    /// Nodes that hold data and are away, those never seen since the term began too: until when
-    /// their places are kept.
+    /// Offline data holders, including those not yet seen in this term, and when each is replaced.
     absent: Deadlines<NodeId>,
     /// Nodes that were draining when they were last seen in this term.
     drained: BTreeSet<NodeId>,
     /// Data that is being uploaded, and until when it is kept.
     reserved: Deadlines<Digest>,
-    /// When it is looked where data should lie.
+    /// When data placement is next reviewed.
     placements_at: Option<Moment>,
     /// Until when studies wait for a node of their numerics class.
     class_waits: BTreeMap<StudyId, Moment>,
@@ -88,20 +86,21 @@ pub struct Coordinator {
     garbage: Garbage,
     decided: Vec<ClusterRecord>,
     notes: Notes,
-    /// Who has had how much of the slots.
+    /// Each study's recent slot usage, for fair sharing.
     account: Account,
     tickets: u64,
-    /// Batches that are not durable yet: the last record of each study in them.
+    /// Batches that are not durable yet, each with the last record of every study in it and the
+    /// time it was flushed.
     pending: VecDeque<(Ticket, BTreeMap<StudyId, Seq>, Moment)>,
-    /// The blobs of studies that are being removed, each with the batch that tells of it.
+    /// The blobs of removed studies, each set with the batch that records the removal.
     leaving: Vec<(Ticket, BTreeSet<Digest>)>,
     commands: VecDeque<ClusterCommand>,
     violation: Option<Violation>,
 }
 
 impl Coordinator {
-    /// Takes over the cluster that `catalog` tells of, as the leader of `term`, whose own numerics
-    /// class is `numerics`. Data lies on `replicas` nodes.
+    /// Takes over the cluster described by `catalog` as the leader of `term`. `numerics` is the
+    /// leader's own numerics class, and `replicas` the replication factor for data.
     pub fn new(
         catalog: &Catalog,
         term: Term,
@@ -150,10 +149,10 @@ impl Coordinator {
         coordinator
     }
 
-    /// Takes in an event. `now` never runs backwards.
+    /// Handles an event. Time never runs backwards: an earlier `now` is ignored.
     pub fn handle(&mut self, now: Moment, event: ClusterEvent) {
         self.now = self.now.max(now);
-        // Of the time that has passed, before the event changes what runs.
+        // Charge the elapsed time before the event changes what is running.
         let live = self.studies.live();
         let running = live.filter_map(|(id, study)| Some((id, study.engine()?.slots_held())));
         self.account.pass(self.now, running);
@@ -190,11 +189,11 @@ impl Coordinator {
             ClusterEvent::Reserved(blobs) => self.reserve(blobs),
             ClusterEvent::Voting(voters) => self.note_voters(voters),
             ClusterEvent::Happened(what, by) => {
-                // Nothing else follows from an entry: of a node that has left, it comes before the loss.
+                // Only logged. The entry for a departed node precedes the handling of its loss.
                 self.note(what, by);
                 return self.flush();
             }
-            // Taken apart above.
+            // Unwrapped above.
             ClusterEvent::Asked { .. } => {}
             ClusterEvent::Durable(ticket) => self.durable(ticket),
             ClusterEvent::Ticked => self.tick(),
@@ -206,9 +205,8 @@ impl Coordinator {
         self.flush();
     }
 
-    /// The next moment at which something may change although nothing happens. Whoever drives the
-    /// coordinator tells it [`ClusterEvent::Ticked`] then, or soon after; before, that has no effect.
-    /// `None` if only events can change anything: a cluster without work sleeps.
+    /// The next deadline. The driver sends [`ClusterEvent::Ticked`] then or soon after; an earlier
+    /// tick has no effect. `None` if there is no deadline, so an idle cluster sleeps.
     pub fn wake_at(&self) -> Option<Moment> {
         let engines = self.studies.live().filter_map(|(_, study)| study.engine()?.wake_at());
         let own = [
@@ -240,20 +238,20 @@ impl Coordinator {
         self.pending.is_empty() && self.decided.is_empty()
     }
 
-    /// Where data of these sizes would be placed now, for a study of built-in models; the first holder
-    /// of each blob is where to bring it.
+    /// The placement that partitions of these sizes would get now, for a study of built-in models.
+    /// Upload each blob to its first holder.
     pub fn plan(&self, sizes: &[u64]) -> Placement {
         let spec = &Spec::new("", Space::default(), 1, 1);
         let class = self.largest_class(spec).unwrap_or(self.numerics);
         placement::place(sizes, &self.rooms(spec, class), self.replicas)
     }
 
-    /// Nodes that are there and have a blob; those that are silent last.
+    /// The live nodes that hold a blob, suspected nodes last.
     pub fn holders(&self, blob: &Digest) -> Vec<NodeId> {
         self.hosts.sources(blob)
     }
 
-    /// The study of this name, and the fingerprint of what determines its result.
+    /// The id and fingerprint of the study with this name.
     pub fn named(&self, name: &str) -> Option<(StudyId, Digest)> {
         let mut there = self.studies.all().map(|(id, study)| (id, &study.study().creation));
         let found = there.find(|(_, creation)| creation.spec.name == name);
@@ -265,7 +263,7 @@ impl Coordinator {
         study < self.studies.next() && self.studies.get(study).is_none()
     }
 
-    /// Whether a label is short enough for the journal once this has changed it.
+    /// Whether the study's label stays within the journal's size limit after this change.
     pub fn takes_label(&self, study: StudyId, change: &LabelChange) -> bool {
         self.studies.get(study).is_none_or(|led| {
             let mut label = led.label.clone();
@@ -274,12 +272,12 @@ impl Coordinator {
         })
     }
 
-    /// The number that the next study gets.
+    /// The id of the next study.
     pub fn next_study(&self) -> StudyId {
         self.studies.next()
     }
 
-    /// The units under way, each with the moment at which it was assigned.
+    /// The running units, each with the time it was assigned.
     pub fn running(&self) -> impl Iterator<Item = (StudyId, &Try, Moment)> {
         let live = self.studies.live().filter_map(|(id, study)| Some((id, study.engine()?)));
         live.flat_map(|(id, engine)| {
@@ -287,17 +285,17 @@ impl Coordinator {
         })
     }
 
-    /// Bytes of blobs that were removed because nobody needed them, and how many blobs.
+    /// The number of blobs removed by garbage collection.
     pub fn collected(&self) -> u64 {
         self.garbage.collected()
     }
 
-    /// The first broken invariant of any engine: a bug, never the fault of an event.
+    /// The first invariant violation in any engine. It is always a bug, never caused by bad input.
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    /// The studies as decided so far, by number.
+    /// All studies by id, including changes that are not durable yet.
     pub fn studies(&self) -> impl Iterator<Item = (StudyId, &Study)> {
         self.studies.all().map(|(id, study)| (id, study.study()))
     }
@@ -330,7 +328,7 @@ impl Coordinator {
         self.collect(id);
     }
 
-    /// Somebody wants more of a study: if it is over, it is led again.
+    /// Reactivates an ended study because a user requested more trials or epochs.
     fn reopen(&mut self, id: StudyId) {
         if let Some(mut study) = self.studies.remove(id) {
             study.reopen();
@@ -340,7 +338,7 @@ impl Coordinator {
         }
     }
 
-    /// Lets go of what belonged to studies of whose removal the journal tells now.
+    /// Releases the blobs of studies whose removal is durable as of `ticket`.
     fn let_go(&mut self, ticket: Ticket) {
         let leaving = std::mem::take(&mut self.leaving);
         let (due, rest): (Vec<_>, Vec<_>) = leaving.into_iter().partition(|(t, _)| *t <= ticket);
@@ -348,7 +346,7 @@ impl Coordinator {
         due.into_iter().flat_map(|(_, blobs)| blobs).for_each(|blob| self.release(blob));
     }
 
-    /// What a study has is kept for it as it is.
+    /// Protects uploads from garbage collection. Data of an existing study needs no reservation.
     fn reserve(&mut self, blobs: Vec<Digest>) {
         let until = Moment(self.now.0 + RESERVED_MILLIS);
         for blob in blobs.into_iter().filter(|blob| !self.studies.have_data(blob)) {
@@ -356,7 +354,7 @@ impl Coordinator {
         }
     }
 
-    /// Data that was never made use of is kept no longer.
+    /// Abandons reserved data that no study claimed in time.
     fn end_reservations(&mut self) {
         while let Some(blob) = self.reserved.pop_due(self.now) {
             self.abandon(blob);
@@ -398,7 +396,7 @@ impl Coordinator {
         })
     }
 
-    /// Others may have had the state of a result before this study needed it.
+    /// Tells the engine about copies of a checkpoint that existed before the study needed it.
     fn tell_of_copies(&mut self, id: StudyId, state: Digest) {
         let Some(engine) = self.studies.engine(id) else { return };
         let holders = self.hosts.holders(&state).map(|(node, _)| node);
@@ -418,7 +416,7 @@ impl Coordinator {
         }
     }
 
-    /// Does what is due by now.
+    /// Handles all expired deadlines.
     fn tick(&mut self) {
         self.end_reservations();
         self.let_in();
@@ -429,7 +427,7 @@ impl Coordinator {
         self.note_repetitions();
     }
 
-    /// Takes over what a study's engine wants done.
+    /// Drains the commands of a study's engine and translates them into cluster commands.
     fn collect(&mut self, id: StudyId) {
         self.note_slots(id);
         let Some(engine) = self.studies.engine_mut(id) else { return };
@@ -465,7 +463,7 @@ impl Coordinator {
         }
         let mut sources = input.map_or(Vec::new(), |state| self.hosts.sources(&state));
         if sources.is_empty() {
-            // Nobody has said that it has it: then whoever made it may.
+            // No node has reported a copy, so try the node that produced it.
             sources.extend(start.source);
         }
         let engine = self.studies.engine(study);
@@ -474,7 +472,7 @@ impl Coordinator {
         self.commands.push_back(start);
     }
 
-    /// Removes a blob everywhere, unless another study has the same.
+    /// Removes a blob from all nodes, unless it is still needed.
     fn release(&mut self, state: Digest) {
         if self.is_needed(&state) {
             return;
@@ -505,7 +503,7 @@ impl Coordinator {
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
         self.pending.push_back((ticket, last, self.now));
-        // Before everything that follows from earlier decisions, after all earlier batches.
+        // Ordered after all earlier batches, and before any command that depends on this one.
         self.commands.push_back(ClusterCommand::Append { ticket, records });
     }
 }

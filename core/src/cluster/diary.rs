@@ -1,6 +1,6 @@
-//! The diary of a cluster: what its operator wants to read afterwards. Nodes that came and went,
-//! leaders, repairs, members, and who asked for what. Its entries are records of the journal; the
-//! newest [`ENTRIES_MAX`] are kept. What may become an entry is decided in `coordinator/notes.rs`.
+//! The cluster's event log for operators: nodes joining and leaving, elections, repairs, membership
+//! changes and user actions. Its entries are journal records, and the newest [`ENTRIES_MAX`] are
+//! kept. The coordinator decides which events are logged.
 
 mod happening;
 
@@ -15,22 +15,22 @@ use std::collections::{BTreeMap, VecDeque};
 /// How many entries are kept.
 pub const ENTRIES_MAX: usize = 10_000;
 
-/// How many characters of what a client says of itself are kept.
+/// The maximum length of each field of an [`Author`].
 const AUTHOR_CHARS_MAX: usize = 100;
 
-/// Who asked for something.
+/// The user who made a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Author {
-    /// `user@host`, as the client says.
+    /// `user@host`, as reported by the client.
     #[n(0)]
     pub user: String,
-    /// The client's address, as the node that it asked saw it.
+    /// The client's address, as seen by the node that received the request.
     #[n(1)]
     pub address: String,
 }
 
 impl Author {
-    /// Both are cut to a length that is fit for a journal, and hold nothing that a terminal obeys.
+    /// Truncates both fields and strips control characters, so they are safe to store and print.
     pub fn new(user: &str, address: &str) -> Self {
         let tame = |text: &str| {
             let shown = text.chars().filter(|letter| !letter.is_control());
@@ -40,18 +40,17 @@ impl Author {
     }
 }
 
-/// An entry of the diary.
+/// An entry of the event log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// Entries are numbered from 0, without gaps.
     pub number: u64,
     /// When it happened, on the leader's clock.
     pub at: Moment,
-    /// What happened.
     pub what: Happening,
-    /// Who asked for it, if it was asked for.
+    /// The user who requested it, if any.
     pub by: Option<Author>,
-    /// How often the same had happened shortly before without an entry of its own.
+    /// The number of preceding events of this kind that were suppressed.
     pub repeats: u32,
 }
 
@@ -95,7 +94,7 @@ impl<'b, C> Decode<'b, C> for Entry {
     }
 }
 
-/// The newest entries.
+/// The most recent entries of the event log.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Diary {
     entries: VecDeque<Entry>,
@@ -103,7 +102,7 @@ pub struct Diary {
 }
 
 impl Diary {
-    /// Takes in the next entry.
+    /// Appends an entry, and evicts the oldest if the log is full.
     pub(super) fn add(&mut self, entry: Entry) {
         match &entry.what {
             Happening::NodeJoined { node, boot, name } => {
@@ -123,13 +122,13 @@ impl Diary {
         self.entries.back().map_or(0, |last| last.number + 1)
     }
 
-    /// The entries from a number on, as far as they are kept; the oldest first.
+    /// The retained entries from `number` on, oldest first.
     pub fn entries_from(&self, number: u64) -> impl DoubleEndedIterator<Item = &Entry> {
         let first = self.entries.partition_point(|entry| entry.number < number);
         self.entries.range(first..)
     }
 
-    /// The nodes that have come and not gone: their lives and names.
+    /// The nodes that have joined and not left, with incarnation number and name.
     pub(super) fn present(&self) -> &BTreeMap<NodeId, (u64, String)> {
         &self.present
     }

@@ -1,10 +1,10 @@
-//! How nodes with empty disks found a cluster together, and how a node that is new finds one.
+//! Cluster bootstrap: how nodes with empty disks form a cluster, and how a new node finds one.
 //!
-//! Nobody has a list of names. A node without a cluster tells others whom it *backs*: the one with
-//! the lowest number among those it sees. Whoever is backed by as many nodes as are to vote founds
-//! the cluster, at first alone. The cluster **exists** once all its first voters have stored that
-//! they vote, and accepts nothing before. A node votes in one cluster only, so out of fewer than twice
-//! as many nodes no two clusters can come to exist, whatever each of them sees.
+//! There is no configured member list. A node without a cluster gossips which node it *backs*: the
+//! lowest id that it sees. A node that is backed by as many nodes as there are to be voters
+//! bootstraps the cluster, at first alone. The cluster **exists** once all its initial voters have
+//! persisted their membership, and accepts nothing before that. A node votes in only one cluster,
+//! so fewer than twice that many nodes cannot form two clusters, whatever each of them sees.
 
 use crate::ids::{Moment, NodeId};
 use minicbor::{Decode, Encode};
@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// How long a node backs the same one, if that does not found a cluster.
+/// How long a node keeps backing a candidate that does not bootstrap a cluster.
 const BACKING_MILLIS: u64 = 5_000;
 
-/// Which cluster: drawn when it is founded, and remembered by every node of it.
+/// A cluster's random id, chosen at bootstrap and stored by every node.
 #[derive(
     Debug,
     Clone,
@@ -50,32 +50,32 @@ impl FromStr for ClusterId {
     }
 }
 
-/// What a node tells others of clusters.
+/// A node's cluster membership, as gossiped to others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Belonging {
-    /// It has none yet, and backs this node.
+    /// It has no cluster yet.
     None {
-        /// Whom it wants to found one.
+        /// The node that it backs as the bootstrap node.
         backs: Option<NodeId>,
     },
-    /// It keeps the journal of one that does not exist yet.
+    /// It stores the journal of a cluster that is still bootstrapping.
     Founding(ClusterId),
-    /// It belongs to one that exists.
+    /// It is a member of an established cluster.
     Member(ClusterId),
 }
 
-/// What a node without a cluster is to do now.
+/// The next action for a node without a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Look again in a while.
+    /// Poll again later.
     Wait,
-    /// Found a cluster.
+    /// Bootstrap a new cluster.
     Found,
-    /// Belong to this one.
+    /// Join this cluster.
     Join(ClusterId),
 }
 
-/// A node without a cluster.
+/// The bootstrap state machine of a node without a cluster.
 #[derive(Debug, Clone)]
 pub struct Founding {
     me: NodeId,
@@ -84,25 +84,26 @@ pub struct Founding {
 }
 
 impl Founding {
-    /// The node `me`; a cluster is founded by `voters` nodes.
+    /// The state of node `me`. Bootstrapping takes `voters` nodes.
     pub fn new(me: NodeId, voters: u32) -> Self {
         Self { me, voters, backed: None }
     }
 
-    /// Whom it backs.
+    /// The node that it backs.
     pub fn backs(&self) -> Option<NodeId> {
         self.backed.map(|(node, _)| node)
     }
 
-    /// Looks at the others that are there. What it backs afterwards is to be told to them. Whoever
-    /// founds a cluster alone must first have heard from everybody it was told to look for (`heard`):
-    /// one of them may know a cluster.
+    /// Decides the next action from the visible peers. The caller then gossips [`Founding::backs`].
+    /// A node may bootstrap alone only after it has heard from all its seeds (`heard`), because one
+    /// of them may know a cluster.
     pub fn look(&mut self, now: Moment, others: &BTreeMap<NodeId, Belonging>, heard: bool) -> Step {
         if let Some(cluster) = existing(others) {
             return Step::Join(cluster);
         }
         if let Some(cluster) = begun(others) {
-            // One that does not exist yet looks for its voters among those who back one of its own.
+            // A bootstrapping cluster recruits its voters among the nodes that back one of its
+            // members.
             let founders = others.iter().filter(|(_, it)| **it == Belonging::Founding(cluster));
             self.backed = founders.map(|(node, _)| (*node, now)).min();
             return Step::Wait;
@@ -128,16 +129,16 @@ impl Founding {
     }
 }
 
-/// Whether a node that keeps the journal of `mine`, which does not exist yet, is to give that up and
-/// begin again: another cluster exists, or was begun with a lower number. Not for a node that others
-/// may already count on: one that votes with them.
+/// Whether a node should abandon the bootstrap of `mine` and start over, because another cluster
+/// exists or is bootstrapping with a lower id. Must not be used once the node is a voter that
+/// others may rely on.
 pub fn is_given_up(mine: ClusterId, others: &BTreeMap<NodeId, Belonging>) -> bool {
     existing(others).is_some_and(|other| other != mine)
         || begun(others).is_some_and(|other| other < mine)
 }
 
-/// The cluster that exists. Of several with one secret the one that more nodes belong to, then the
-/// one with the lower number.
+/// The established cluster. If several share the secret, the one with the most members, then the
+/// lowest id.
 fn existing(others: &BTreeMap<NodeId, Belonging>) -> Option<ClusterId> {
     let mut members: BTreeMap<ClusterId, usize> = BTreeMap::new();
     for belonging in others.values() {
@@ -145,11 +146,11 @@ fn existing(others: &BTreeMap<NodeId, Belonging>) -> Option<ClusterId> {
             *members.entry(*cluster).or_default() += 1;
         }
     }
-    // Of equals the last, which is the first in reverse order.
+    // `max_by_key` returns the last maximum, so reversing prefers the lowest id.
     members.into_iter().rev().max_by_key(|(_, count)| *count).map(|(cluster, _)| cluster)
 }
 
-/// Of the clusters that do not exist yet, the one with the lowest number.
+/// The bootstrapping cluster with the lowest id.
 fn begun(others: &BTreeMap<NodeId, Belonging>) -> Option<ClusterId> {
     let begun = others.values().filter_map(|belonging| match belonging {
         Belonging::Founding(cluster) => Some(*cluster),

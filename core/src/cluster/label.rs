@@ -1,4 +1,4 @@
-//! What people say of a study. Nothing follows from it.
+//! User-supplied metadata of a study. It has no effect on scheduling.
 
 use crate::ids::TrialId;
 use minicbor::{Decode, Encode};
@@ -9,45 +9,42 @@ use std::collections::BTreeMap;
 /// How many characters all notes and tags together may have.
 pub const LABEL_CHARS_MAX: usize = 10_000;
 
-/// What people say of a study.
+/// A study's submitter, notes and tags.
 #[derive(
     Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema, Encode, Decode,
 )]
 #[serde(default)]
 pub struct Label {
-    /// Who submitted the study, as that client said; empty if nobody knows.
+    /// The submitter, as reported by the client; empty if unknown.
     #[n(0)]
     pub by: String,
-    /// A text.
+    /// A free-form note.
     #[n(1)]
     pub note: String,
-    /// Words to find it by.
+    /// Tags to search by.
     #[n(2)]
     pub tags: Vec<String>,
-    /// Whether lists leave it out.
+    /// Whether it is hidden from lists.
     #[n(3)]
     pub archived: bool,
-    /// A note on each of some trials.
+    /// Notes on individual trials.
     #[n(4)]
     pub trials: BTreeMap<TrialId, String>,
 }
 
-/// What somebody says anew; the rest stays.
+/// A partial update of a [`Label`]. Fields that are `None` stay unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LabelChange {
-    /// Another note.
     pub note: Option<String>,
-    /// Other tags.
     pub tags: Option<Vec<String>>,
-    /// Whether lists leave it out.
     pub archived: Option<bool>,
-    /// Other notes on some trials; an empty one takes the last one away.
+    /// Notes on individual trials. An empty note deletes the existing one.
     #[serde(default)]
     pub trials: BTreeMap<TrialId, String>,
 }
 
 impl Label {
-    /// Takes in what somebody says anew.
+    /// Applies a partial update.
     pub fn change(&mut self, change: LabelChange) {
         let LabelChange { note, tags, archived, trials } = change;
         self.note = note.unwrap_or_else(|| std::mem::take(&mut self.note));
@@ -57,7 +54,7 @@ impl Label {
         self.trials.retain(|_, note| !note.is_empty());
     }
 
-    /// Whether it is short enough for a journal.
+    /// Whether it is within [`LABEL_CHARS_MAX`].
     pub fn fits(&self) -> bool {
         let texts = self.tags.iter().chain(self.trials.values()).chain([&self.note]);
         texts.map(|text| text.chars().count() + 1).sum::<usize>() <= LABEL_CHARS_MAX

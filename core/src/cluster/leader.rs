@@ -1,5 +1,5 @@
-//! The leader's side of the conversation with the nodes: who is there, what they tell, what they
-//! are ordered. Every decision about studies and data is the [`Coordinator`]'s.
+//! The leader's side of the node protocol: tracks reachability, receives nodes' messages and sends
+//! commands. All decisions about studies and data belong to the [`Coordinator`].
 
 use super::Catalog;
 use super::coordinator::{ClusterCommand, ClusterEvent, Coordinator, FindOrigins, Purpose, Ticket};
@@ -10,45 +10,44 @@ use super::record::{ClusterRecord, StudyId};
 use crate::ids::{Digest, Moment, NodeId, Term};
 use std::collections::{BTreeMap, VecDeque};
 
-/// An output of a leader; carried out in order.
+/// An output of the leader. Commands are executed in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LeaderCommand {
-    /// Append these to the journal, then tell [`ClusterEvent::Durable`].
+    /// Append records to the journal, then send [`ClusterEvent::Durable`].
     Append {
-        /// Names the batch.
         ticket: Ticket,
-        /// The records, in order; durable together or not at all.
+        /// The records, in order. They become durable atomically.
         records: Vec<ClusterRecord>,
     },
-    /// Send a letter to a life of a node. What is lost shows: a unit by its lease, a copy by its
-    /// silence.
+    /// Send a message to an incarnation of a node. Delivery is best effort: a lost unit is detected
+    /// by its lease, and a lost copy by its timeout.
     Send(Life, Letter),
 }
 
-/// Bytes that were moved for a study under one leader.
+/// The bytes transferred for a study under one leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Moved {
-    /// With trials to their next partition.
+    /// Checkpoints that hopped to their trial's next partition.
     pub hopped: u64,
-    /// For safety, and data.
+    /// Checkpoint replicas and data.
     pub copied: u64,
 }
 
-/// The deciding half of a scheduler, for one term.
+/// The Scheduler actor's state machine, for one term.
 pub struct Leader {
     term: Term,
     coordinator: Coordinator,
     reachability: Reachability<Life>,
-    /// Reports of which parts are still to come.
+    /// Multi-part reports that are still incomplete.
     unfinished: BTreeMap<Life, Report>,
-    /// What moves are for, so that their bytes can be counted.
+    /// The study and purpose of each transfer, for byte accounting.
     purposes: BTreeMap<(NodeId, Digest), (StudyId, Purpose)>,
     moved: BTreeMap<StudyId, Moved>,
     commands: VecDeque<LeaderCommand>,
 }
 
 impl Leader {
-    /// Takes over the cluster that `catalog` tells of, as [`Coordinator::new`].
+    /// Takes over the cluster described by `catalog`. See [`Coordinator::new`].
     pub fn new(
         catalog: &Catalog,
         term: Term,
@@ -84,33 +83,33 @@ impl Leader {
         self.commands.pop_front()
     }
 
-    /// The next moment at which time alone changes something; see [`Coordinator::wake_at`].
+    /// The next deadline; see [`Coordinator::wake_at`].
     pub fn wake_at(&self) -> Option<Moment> {
         self.coordinator.wake_at()
     }
 
-    /// What it decides by.
+    /// The coordinator that makes its decisions.
     pub fn coordinator(&self) -> &Coordinator {
         &self.coordinator
     }
 
-    /// Who has reported.
+    /// The nodes that have reported, and their liveness.
     pub fn reachability(&self) -> &Reachability<Life> {
         &self.reachability
     }
 
-    /// Bytes that were moved since it leads, by study.
+    /// The bytes transferred in this term, by study.
     pub fn moved(&self) -> &BTreeMap<StudyId, Moved> {
         &self.moved
     }
 
-    /// Tells the coordinator something.
+    /// Passes an event to the coordinator.
     pub fn handle(&mut self, now: Moment, event: ClusterEvent) {
         self.coordinator.handle(now, event);
         self.obey();
     }
 
-    /// Time has passed: to be told every second at least.
+    /// Sends heartbeats and handles deadlines. Must be called at least once a second.
     pub fn tick(&mut self, now: Moment) {
         if let Some(number) = self.reachability.beat(now) {
             let lives = self.reachability.lives().cloned();
@@ -125,8 +124,8 @@ impl Leader {
         }
     }
 
-    /// Looks at a life of a node: how gossip sees it, and whether there is a session with it.
-    /// Newcomers are asked for a report, losses are noted.
+    /// Updates a node's liveness from its gossip state and whether it has a session. Requests a
+    /// report from a new node, and handles the loss of a known one.
     pub fn look(
         &mut self,
         now: Moment,
@@ -135,8 +134,8 @@ impl Leader {
         gossip: Presence,
         session: bool,
     ) {
-        // A name has one life at a time. The last one may have ended unnoticed, and this one before
-        // it could report.
+        // A name has one incarnation at a time. The previous one may have ended undetected, and
+        // this one may have ended before it could report.
         if let Some((over, of)) = self.reachability.other_life(life) {
             self.process_ended(now, of, &over);
         }
@@ -152,14 +151,14 @@ impl Leader {
         }
     }
 
-    /// The process of a life of a node is known to be gone.
+    /// The process of this incarnation is known to have exited.
     pub fn process_ended(&mut self, now: Moment, node: NodeId, life: &Life) {
         if self.reachability.forget(node, life) {
             self.left(now, node, life, Absence::Ended);
         }
     }
 
-    /// Lets a node leave; false if it is not there.
+    /// Starts draining a node. Returns false if the node is unknown.
     pub fn drain(&mut self, now: Moment, node: NodeId) -> bool {
         let known = self.reachability.life(node).is_some();
         if known && self.reachability.drain(node) {
@@ -169,7 +168,7 @@ impl Leader {
         known
     }
 
-    /// A life of a node that has reported is over.
+    /// Handles the end of an incarnation that had reported.
     fn left(&mut self, now: Moment, node: NodeId, life: &Life, why: Absence) {
         self.unfinished.remove(life);
         self.purposes.retain(|(holder, _), _| *holder != node);
@@ -179,7 +178,7 @@ impl Leader {
         self.handle(now, ClusterEvent::NodeLeft { node, boot });
     }
 
-    /// A life of a node tells something to the leader of a term.
+    /// Handles a node's message to the leader of `term`.
     pub fn hear(&mut self, now: Moment, from: &Life, term: Term, news: News) {
         if term != self.term {
             return;
@@ -191,7 +190,7 @@ impl Leader {
                 report.held.extend(blobs);
                 self.introduced(now, from, report, more);
             }
-            // News of somebody who has not reported is of an earlier time.
+            // Messages from a node that has not reported are stale.
             news => {
                 if let Some(node) = self.reachability.node(from) {
                     self.told(now, node, news);
@@ -200,7 +199,7 @@ impl Leader {
         }
     }
 
-    /// A node introduces itself; with `more` there are parts of its report still to come.
+    /// Handles a node's report. If `more` is set, further parts follow.
     fn introduced(&mut self, now: Moment, from: &Life, report: Report, more: bool) {
         if *from.name != *report.name || from.boot != report.boot {
             return;
@@ -209,7 +208,8 @@ impl Leader {
             self.unfinished.insert(from.clone(), report);
             return;
         }
-        // A number may have passed to a node of another name, whose clock need not be ahead.
+        // The id may have passed to a node with another name, whose incarnation number need not be
+        // higher.
         let earlier =
             self.reachability.life(report.node).filter(|life| life.name != from.name).cloned();
         if let Some(earlier) = earlier {
@@ -261,7 +261,7 @@ impl Leader {
         }
     }
 
-    /// Makes letters of what the coordinator wants of nodes.
+    /// Translates the coordinator's commands into messages to nodes.
     fn obey(&mut self) {
         while let Some(command) = self.coordinator.poll() {
             match command {

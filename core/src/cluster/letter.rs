@@ -1,5 +1,5 @@
-//! What nodes write to each other: orders of the leader to a node, news of a node to the leader.
-//! Small things only; blobs go over HTTP. Bytes that are no letter are an error, never a panic.
+//! The messages between the leader and the nodes. They are small; blobs are transferred over HTTP.
+//! Malformed bytes cause an error, never a panic.
 
 use super::record::StudyId;
 use crate::encoding::{self, Format};
@@ -11,22 +11,22 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-/// One life of a node, from the start of its process to its end: what letters go to.
+/// One incarnation of a node: a process from start to exit. Messages are addressed to it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life {
     /// The node's name.
     pub name: Arc<str>,
-    /// Rises with every start of the process.
+    /// The incarnation number, which increases with every start of the process.
     pub boot: u64,
 }
 
 impl Life {
-    /// The life `boot` of the node `name`.
+    /// Incarnation number `boot` of the node `name`.
     pub fn new(name: &str, boot: u64) -> Self {
         Self { name: name.into(), boot }
     }
 
-    /// Reads what [`Life`] is shown as: `NAME#BOOT`.
+    /// Parses the [`fmt::Display`] form, `NAME#BOOT`.
     pub fn parse(text: &str) -> Option<Self> {
         let (name, boot) = text.rsplit_once('#')?;
         Some(Self::new(name, boot.parse().ok()?))
@@ -39,13 +39,13 @@ impl fmt::Display for Life {
     }
 }
 
-/// A letter.
+/// A message between the leader and a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Letter {
-    /// From the leader of a term to a node.
+    /// A command from the leader of a term to a node.
     #[n(0)]
     Order(#[n(0)] Term, #[n(1)] Order),
-    /// From the leader of a term to a node: say this number back.
+    /// A heartbeat from the leader of a term. The node echoes its sequence number.
     #[n(1)]
     Beat(#[n(0)] Term, #[n(1)] u64),
     /// From a node to the leader of a term.
@@ -53,41 +53,39 @@ pub enum Letter {
     News(#[n(0)] Term, #[n(1)] News),
 }
 
-/// What a leader wants of a node.
+/// A command from the leader to a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Order {
-    /// Say who you are, what you have and what you run.
+    /// Send a [`Report`] of the node's resources, blobs and running units.
     #[n(0)]
     Report,
     /// Start a unit.
     #[n(1)]
     Start {
-        /// Of which study.
         #[n(0)]
         study: StudyId,
-        /// What, where, from which state.
+        /// The unit, its slot and its input checkpoint.
         #[n(1)]
         start: Box<Start>,
-        /// Who has that state; the node itself may be among them.
+        /// The holders of the input checkpoint, which may include the node itself.
         #[n(2)]
         sources: Vec<NodeId>,
-        /// For so many milliseconds it may make no progress: then it counts as hung.
+        /// The timeout: the unit counts as hung after this long without progress.
         #[n(3)]
         patience_millis: u64,
     },
-    /// End a unit between two batches: its result is of no use any more.
+    /// Stop a unit between two batches, because its result is no longer needed.
     #[n(2)]
     Stop(#[n(0)] StudyId, #[n(1)] Try),
-    /// Get a blob.
+    /// Fetch a blob.
     #[n(3)]
     Copy {
-        /// Which blob.
         #[n(0)]
         blob: Digest,
-        /// Who has it.
+        /// The nodes that hold the blob.
         #[n(1)]
         sources: Vec<NodeId>,
-        /// Whether it must survive a loss of power.
+        /// Whether the copy must survive a power loss.
         #[n(2)]
         durable: bool,
         /// Whether it is data, not a checkpoint.
@@ -99,13 +97,13 @@ pub enum Order {
         #[serde(skip)]
         origin: Option<Origin>,
     },
-    /// Remove a blob, unless it has come anew since it had this stamp.
+    /// Remove a blob, unless it has a newer stamp than this.
     #[n(4)]
     Release(#[n(0)] Digest, #[n(1)] Stamp),
-    /// Take no more units: you are about to leave.
+    /// Start draining: accept no more units.
     #[n(5)]
     Drain,
-    /// Others have all that you had: leave.
+    /// The drain is complete: exit.
     #[n(6)]
     Leave,
 }
@@ -121,76 +119,72 @@ pub struct Origin {
     pub name: String,
 }
 
-/// What a node tells a leader.
+/// A message from a node to the leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum News {
-    /// The answer to [`Order::Report`]. With `more`, other blobs follow.
+    /// The response to [`Order::Report`].
     #[n(0)]
     Report {
-        /// The node as it is, with the first of its blobs.
+        /// The node's state, with the first chunk of its blobs.
         #[n(0)]
         report: Box<Report>,
         /// Whether [`News::Holds`] follows.
         #[n(1)]
         more: bool,
     },
-    /// More blobs that belong to the report.
+    /// A further chunk of the report's blobs.
     #[n(1)]
     Holds {
-        /// The blobs.
         #[n(0)]
         blobs: Vec<(Digest, Stamp)>,
-        /// Whether still others follow.
+        /// Whether more chunks follow.
         #[n(1)]
         more: bool,
     },
-    /// Something for a study; of a result the stamp of the state, if that is still there.
+    /// An event for a study. A result carries the stamp of its checkpoint, if the node still holds
+    /// it.
     #[n(2)]
     Told(#[n(0)] StudyId, #[n(1)] Event, #[n(2)] Option<Stamp>),
-    /// A blob is here now.
+    /// A blob has arrived.
     #[n(3)]
     Arrived {
-        /// Which blob.
         #[n(0)]
         blob: Digest,
-        /// Tells this time from earlier ones.
+        /// Distinguishes this arrival of the blob from earlier ones.
         #[n(1)]
         stamp: Stamp,
-        /// So many bytes were moved for it.
+        /// The number of bytes transferred.
         #[n(2)]
         moved: u64,
     },
-    /// A blob could not be had.
+    /// A blob could not be fetched.
     #[n(4)]
     Missed {
-        /// Which blob.
         #[n(0)]
         blob: Digest,
-        /// Why.
+        /// The error.
         #[n(1)]
         why: String,
     },
-    /// A trainer died and has a successor.
+    /// A trainer died and was replaced.
     #[n(5)]
     SlotLost(#[n(0)] SlotId),
-    /// The node wants to leave.
+    /// The node requests to be drained.
     #[n(6)]
     WantsToDrain,
-    /// The number of a [`Letter::Beat`].
+    /// Acknowledges the [`Letter::Beat`] with this sequence number.
     #[n(7)]
     Beat(#[n(0)] u64),
 }
 
-/// What a node tells a leader about itself.
+/// A node's full state, as reported to the leader.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Report {
-    /// The node.
     #[n(0)]
     pub node: NodeId,
-    /// Which of its lives: rises with every start of the process.
+    /// The incarnation number, which increases with every start of the process.
     #[n(1)]
     pub boot: u64,
-    /// Its name.
     #[n(2)]
     pub name: String,
     /// Number of slots.
@@ -199,16 +193,15 @@ pub struct Report {
     /// Its numerics class.
     #[n(4)]
     pub numerics: Digest,
-    /// Bytes that it can take.
+    /// Free disk space in bytes.
     #[n(5)]
     pub room: u64,
-    /// All blobs that it has, each with its stamp; what its results made among them.
+    /// All its blobs with their stamps, including the checkpoints of the results in `told`.
     #[n(6)]
     pub held: Vec<(Digest, Stamp)>,
-    /// Whether it wants to leave.
     #[n(7)]
     pub draining: bool,
-    /// What its trainers run, and their last results.
+    /// Each trainer's running unit and last result.
     #[n(8)]
     pub told: Vec<(StudyId, Event)>,
     /// What it offers to users' programs; `None` if it runs none.
@@ -227,10 +220,10 @@ impl Letter {
         encoding::encode(self, Format::NEWEST)
     }
 
-    /// Reads what [`Letter::encode`] wrote.
+    /// Decodes what [`Letter::encode`] wrote.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// A description of why the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         encoding::decode(bytes).map_err(|error| error.to_string())
     }

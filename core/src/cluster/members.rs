@@ -1,5 +1,5 @@
-//! Who belongs to the cluster, and how many of them vote, as the journal tells. Who votes at the
-//! moment is known by the journal's own members.
+//! The cluster's members and its target number of voters, derived from the journal. The current
+//! voters are in Raft's own membership.
 
 use super::founding::ClusterId;
 use crate::ids::{Moment, NodeId};
@@ -8,53 +8,53 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-/// How many nodes may vote: an odd number of these.
+/// The allowed numbers of voters. The number must also be odd.
 pub const VOTERS: RangeInclusive<u32> = 1..=7;
 
-/// Whether so many nodes may vote. An even number would bear no more losses than one less.
+/// Whether this number of voters is allowed. An even number tolerates no more failures than the odd
+/// number below it.
 pub fn is_voters(count: u32) -> bool {
     VOTERS.contains(&count) && count % 2 == 1
 }
 
-/// A command of the operator about members.
+/// An operator's membership command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum MemberOrder {
-    /// So many nodes are to vote.
+    /// Sets the target number of voters.
     #[n(0)]
     Voters(#[n(0)] u32),
-    /// A node is to vote, in another one's place if need be.
+    /// Makes a node a voter, replacing another if necessary.
     #[n(1)]
     Promoted(#[n(0)] NodeId),
-    /// A node is not to vote.
+    /// Prevents a node from being a voter.
     #[n(2)]
     Demoted(#[n(0)] NodeId),
-    /// A node is gone for good, or is to leave for good.
+    /// Removes a node permanently.
     #[n(3)]
     Removed(#[n(0)] NodeId),
 }
 
-/// A node that was named.
+/// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Named {
-    /// Its name.
     pub name: String,
-    /// When it first had that.
+    /// When it first had this name.
     pub since: Moment,
 }
 
-/// The members.
+/// The cluster's membership.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Members {
     /// The cluster, once it exists.
     pub cluster: Option<ClusterId>,
-    /// The cluster that it continues, if that had lost too many voters.
+    /// The cluster that it replaces after a forced recovery.
     pub after: Option<ClusterId>,
-    /// How many nodes are to vote.
+    /// The target number of voters.
     pub voters: u32,
     named: BTreeMap<NodeId, Named>,
-    /// Nodes that are to vote before others.
+    /// Nodes that are preferred as voters.
     promoted: BTreeSet<NodeId>,
-    /// Nodes that are not to vote.
+    /// Nodes that must not vote.
     demoted: BTreeSet<NodeId>,
     /// Nodes that were removed and have not come back.
     removed: BTreeSet<NodeId>,
@@ -65,8 +65,8 @@ impl Members {
         (self.cluster, self.voters, self.after) = (Some(cluster), voters, after);
     }
 
-    /// A node has a name. Whoever had it before has lost its disk, or is another node in the wrong
-    /// place: it is named anew if it comes back.
+    /// Records a node's name. A previous owner of the name has lost its disk or is misconfigured.
+    /// It is dropped, and recorded again if it returns.
     pub(super) fn name(&mut self, node: NodeId, name: String, since: Moment) {
         self.removed.remove(&node);
         self.named.retain(|_, known| known.name != name);
@@ -93,22 +93,22 @@ impl Members {
         }
     }
 
-    /// A node, as far as it was named.
+    /// The member with this id.
     pub fn named(&self, node: NodeId) -> Option<&Named> {
         self.named.get(&node)
     }
 
-    /// All that were named and not removed.
+    /// All members that were not removed.
     pub fn all(&self) -> impl Iterator<Item = (NodeId, &Named)> {
         self.named.iter().map(|(id, named)| (*id, named))
     }
 
-    /// Whether a node is to vote before others.
+    /// Whether a node is preferred as a voter.
     pub fn is_promoted(&self, node: NodeId) -> bool {
         self.promoted.contains(&node)
     }
 
-    /// Whether a node is not to vote.
+    /// Whether a node must not vote.
     pub fn is_demoted(&self, node: NodeId) -> bool {
         self.demoted.contains(&node)
     }

@@ -1,9 +1,9 @@
-//! What a node does with orders: the deciding half of its supervisor.
+//! The Supervisor actor's state machine: how a node handles the leader's commands.
 //!
-//! Follows whoever leads in the newest term it has heard of. Takes one event at a time and answers
-//! with commands; never reads a clock and never waits. Everything that a node tells may be lost on
-//! the way, so what runs, and the last result of every slot, is told again with every beat until a
-//! newer order shows that it arrived.
+//! It follows the leader of the highest term that it has seen. It takes one event at a time and
+//! emits commands, never reads a clock, and never blocks. Any message may be lost, so each slot's
+//! running unit and last result are resent on every heartbeat, until a newer command shows that
+//! they arrived.
 
 mod slot;
 
@@ -16,18 +16,17 @@ use crate::unit::Failure;
 use slot::{Finished, Next, Slot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What a node is from the start of its process to its end.
+/// The properties of a node that are fixed for the lifetime of its process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct About {
-    /// The node.
     pub node: NodeId,
-    /// Its name, and which of its lives this is.
+    /// Its name and incarnation number.
     pub life: Life,
     /// Number of slots.
     pub slots: u32,
     /// Its numerics class.
     pub numerics: Digest,
-    /// Of how many blobs one letter may tell.
+    /// The maximum number of blobs listed in one message.
     pub blobs_a_letter: usize,
     /// What it offers to users' programs; `None` if it runs none.
     pub capacity: Option<Capacity>,
@@ -35,89 +34,83 @@ pub struct About {
     pub device: Option<String>,
 }
 
-/// A blob that is here now.
+/// A completed blob transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Copied {
-    /// Tells this time from earlier ones.
+    /// Distinguishes this arrival of the blob from earlier ones.
     pub stamp: Stamp,
-    /// So many bytes were moved for it.
+    /// The number of bytes transferred.
     pub moved: u64,
 }
 
 /// An input of a node.
 #[derive(Debug, Clone, PartialEq)]
 pub enum NodeEvent {
-    /// The leader of a term wants something.
+    /// A command from the leader of a term.
     Ordered {
         /// The leader.
         from: Life,
-        /// Its term.
         term: Term,
-        /// What it wants.
         order: Order,
     },
-    /// What a unit needs is here, or cannot be had.
+    /// A unit's inputs are ready, or could not be fetched.
     Prepared(StudyId, Try, Result<(), Failure>),
-    /// A trainer has come to the end of a unit: [`Event::UnitFinished`] or [`Event::UnitFailed`],
-    /// with the stamp of the state that it made.
+    /// A unit ended with [`Event::UnitFinished`] or [`Event::UnitFailed`]. Includes the stamp of
+    /// the checkpoint that it wrote.
     Ended(StudyId, Event, Option<Stamp>),
-    /// A trainer has died; its successor is idle.
+    /// A trainer died. Its replacement is idle.
     TrainerLost(SlotId),
-    /// A copy has been made, or could not be made.
+    /// A copy succeeded or failed.
     Copied(Digest, Result<Copied, String>),
-    /// The blobs of this node have been listed for the leader of this term, and the bytes that it
-    /// can take.
+    /// The result of [`NodeCommand::List`]: the term, the node's blobs, and its free bytes.
     Listed(Term, Vec<(Digest, Stamp)>, u64),
-    /// Somebody wants this node to leave.
+    /// A drain was requested locally.
     DrainRequested,
-    /// Time has passed: to be told every second, with the batches that each slot's unit has done.
+    /// The heartbeat tick, sent every second, with the batches completed by each slot's unit.
     Beat(BTreeMap<SlotId, u64>),
 }
 
-/// An output of a node; carried out in order.
+/// An output of a node. Commands are executed in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum NodeCommand {
-    /// Get the state that a unit starts from, and what its study needs.
+    /// Fetch a unit's input checkpoint and whatever else its study needs.
     Prepare {
-        /// Of which study.
         study: StudyId,
-        /// Which try of which unit.
         attempt: Try,
-        /// Who has the state.
+        /// The holders of the input checkpoint.
         sources: Vec<NodeId>,
     },
-    /// Have the idle trainer of the slot run a unit that is prepared.
+    /// Run a prepared unit on its slot's idle trainer.
     Run(StudyId, Box<Start>),
-    /// End what the trainer of a slot runs, between two batches.
+    /// Stop a slot's running unit between two batches.
     Stop(SlotId),
-    /// End the process that waits in an idle slot.
+    /// Terminate the resident process of an idle slot.
     Vacate(SlotId),
-    /// Give up the trainer of a slot, which does not come to an end, and make another.
+    /// Abandon a slot's hung trainer and start a new one.
     Abandon(SlotId),
-    /// Get a blob.
+    /// Fetch a blob.
     Copy {
-        /// Which blob.
         blob: Digest,
-        /// Who has it.
+        /// The nodes that hold the blob.
         sources: Vec<NodeId>,
-        /// Whether it must survive a loss of power.
+        /// Whether the copy must survive a power loss.
         durable: bool,
         /// Whether it is data, not a checkpoint.
         data: bool,
     },
     /// Download a shard and verify its hash. The result is [`NodeEvent::Copied`].
     Download(Digest, Origin),
-    /// Remove a blob, unless it has come anew since it had this stamp.
+    /// Remove a blob, unless it has a newer stamp than this.
     Remove(Digest, Stamp),
     /// List the blobs of this node.
     List(Term),
-    /// Send a letter to the leader.
+    /// Send a message to the leader.
     Send(Life, Letter),
-    /// Nobody needs this node any more.
+    /// The drain is complete: exit.
     Leave,
 }
 
-/// A node.
+/// The state machine of a node.
 #[derive(Debug, Clone)]
 pub struct Node {
     about: About,
@@ -126,15 +119,15 @@ pub struct Node {
     draining: bool,
     /// Its last checkpoint could not be stored.
     full: bool,
-    /// Units that were under way when the last process died: told to every leader.
+    /// Units that were running when the previous process died. Reported to every leader.
     died_with: Vec<(StudyId, Try)>,
-    /// The leader repeats its order while a long download runs.
+    /// Deduplicates downloads, because the leader repeats its command during a long one.
     downloading: BTreeSet<Digest>,
     commands: VecDeque<NodeCommand>,
 }
 
 impl Node {
-    /// A node that has just started; `died_with` was under way when its last process died.
+    /// A node that has just started. `died_with` were running when its previous process died.
     pub fn new(about: About, died_with: Vec<(StudyId, Try)>) -> Self {
         let slots = vec![Slot::default(); about.slots as usize];
         let (leader, draining, full) = (None, false, false);
@@ -150,7 +143,7 @@ impl Node {
         }
     }
 
-    /// Takes in an event. `now` never runs backwards.
+    /// Handles an event. `now` must never decrease.
     pub fn handle(&mut self, now: Moment, event: NodeEvent) {
         match event {
             NodeEvent::Ordered { from, term, order } => {
@@ -190,12 +183,12 @@ impl Node {
         self.commands.pop_front()
     }
 
-    /// How many slots have something to do.
+    /// The number of busy slots.
     pub fn running(&self) -> usize {
         self.slots.iter().filter(|slot| slot.is_busy()).count()
     }
 
-    /// Whether it wants to leave.
+    /// Whether it is draining.
     pub fn is_draining(&self) -> bool {
         self.draining
     }
@@ -238,7 +231,7 @@ impl Node {
         }
     }
 
-    /// Ends a unit whose result is of no use: at once if it only waits, else between two batches.
+    /// Stops a unit: at once if it is only queued, otherwise between two batches.
     fn stop(&mut self, now: Moment, study: StudyId, attempt: Try) {
         let Some(slot) = self.slot(attempt.slot) else { return };
         if slot.waits(study, &attempt) {
@@ -256,7 +249,8 @@ impl Node {
         }
     }
 
-    /// What a unit needs is here: it runs as soon as its slot is idle, unless a newer order came.
+    /// A unit's inputs are ready. It runs as soon as its slot is idle, unless a newer unit has
+    /// superseded it.
     fn prepared(
         &mut self,
         now: Moment,
@@ -283,7 +277,7 @@ impl Node {
         }
     }
 
-    /// A unit is over, in whatever way: remembers that, tells it, and begins what waits.
+    /// Records and reports a unit's outcome, then starts the queued unit.
     fn ended(&mut self, now: Moment, study: StudyId, event: Event, stamp: Option<Stamp>) {
         let (Event::UnitFinished(attempt, _) | Event::UnitFailed(attempt, _)) = &event else {
             return;
@@ -320,19 +314,19 @@ impl Node {
         }
     }
 
-    /// What runs or waits, and results that may not have arrived.
+    /// The running and queued units, and the results that may not have reached the leader.
     fn at_hand(&self) -> Vec<Finished> {
         self.slots.iter().flat_map(Slot::at_hand).collect()
     }
 
-    /// Tells the leader of this term everything about this node.
+    /// Sends a full report to the leader of this term.
     fn report(&mut self, term: Term, blobs: Vec<(Digest, Stamp)>, room: u64) {
         if self.leader.as_ref().is_none_or(|(_, known)| *known != term) {
             return;
         }
         let mut held: BTreeMap<Digest, Stamp> = blobs.into_iter().collect();
         let at_hand = self.at_hand();
-        // What results have made since the listing began is told of too.
+        // Include checkpoints that were written after the listing started.
         held.extend(at_hand.iter().filter_map(|it| Some((it.event.made()?, it.stamp?))));
         let lost = |(study, attempt): &(StudyId, Try)| {
             (*study, Event::UnitFailed(*attempt, Failure::TrainerLost))
@@ -361,7 +355,8 @@ impl Node {
         }
     }
 
-    /// Tells the leader. What is lost on the way is told again, or asked for by the next leader.
+    /// Sends a message to the leader. If it is lost, it is resent, or the next leader requests a
+    /// report.
     fn tell(&mut self, news: News) {
         if let Some((leader, term)) = &self.leader {
             let letter = Letter::News(*term, news);

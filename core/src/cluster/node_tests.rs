@@ -1,4 +1,4 @@
-//! A node in the manner of a script: one event in, and the whole list of commands compared.
+//! Scripted tests of [`Node`]: send one event, and compare the whole list of commands.
 
 use super::*;
 use crate::testing::{attempt, fence, output, train};
@@ -77,7 +77,7 @@ fn start(attempt: Try) -> Start {
     }
 }
 
-/// The `number`th try in slot 0, of another trial each time.
+/// Attempt `number` in slot 0, each of a different trial.
 fn unit(number: u32) -> Try {
     let slot = SlotId { node: NodeId(1), index: 0 };
     attempt(slot, train(number, 1, 0), fence(5, number.into()), None)

@@ -1,5 +1,5 @@
-//! Which nodes hold which partitions: spread by capacity, restored after a loss, shared with
-//! nodes that come later.
+//! Data placement: assigns partitions to nodes by capacity, repairs the assignment after a loss,
+//! and rebalances it onto new nodes.
 
 use crate::ids::NodeId;
 use std::collections::BTreeMap;
@@ -7,22 +7,21 @@ use std::collections::BTreeMap;
 /// The holders of each partition, in order of preference.
 pub type Placement = Vec<Vec<NodeId>>;
 
-/// A node that can hold data.
+/// The capacity of a node that can hold data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Room {
-    /// The node.
     pub node: NodeId,
-    /// How much it computes: its share of the partitions is proportional to this.
+    /// Its number of slots. Its share of the partitions is proportional to this.
     pub slots: u32,
-    /// Bytes that it can take.
+    /// Its free disk space.
     pub bytes: u64,
 }
 
-/// Spreads partitions of these sizes over nodes. Consecutive partitions sit on one node, so that
-/// a trial hops as seldom as there are nodes; the second holders of a node's partitions are spread
-/// over all others, so that its share does not fall to one of them.
+/// Places partitions of these sizes on nodes. Consecutive partitions share a primary holder, so a
+/// trial hops only once per node. The replicas of a node's partitions are spread over all other
+/// nodes, so that its load does not fall on one of them if it fails.
 ///
-/// A partition for which no node has room gets no holder.
+/// A partition that fits on no node gets no holder.
 pub fn place(sizes: &[u64], rooms: &[Room], replicas: u32) -> Placement {
     let replicas = holders_len(replicas, sizes.len(), rooms.len());
     let mut rooms: Vec<Room> = rooms.to_vec();
@@ -34,7 +33,7 @@ pub fn place(sizes: &[u64], rooms: &[Room], replicas: u32) -> Placement {
         let wanted = home(&rooms, at as u64 * weight / sizes.len() as u64);
         let mut holders = Vec::new();
         let others = nodes.saturating_sub(1);
-        // The home, then the others, beginning at another place for each partition.
+        // The primary first, then the others, rotated differently for each partition.
         let ring = (0..others).map(|step| (wanted + 1 + (at + step) % others) % nodes);
         for index in std::iter::once(wanted).chain(ring) {
             let Some(room) = rooms.get_mut(index) else { continue };
@@ -45,13 +44,13 @@ pub fn place(sizes: &[u64], rooms: &[Room], replicas: u32) -> Placement {
         }
         placement.push(holders);
     }
-    // Where nodes and partitions do not come out even.
+    // Even out the remainder if the partitions do not divide evenly.
     balance(&mut placement, sizes, &rooms, replicas, |_, _| false);
     placement
 }
 
-/// How many nodes hold each partition: as many as are asked for, and so many that no node is without
-/// any, since it would have nothing to do.
+/// The number of holders per partition: the replication factor, raised until every node holds
+/// something. A node without data would have no work.
 fn holders_len(replicas: u32, partitions: usize, nodes: usize) -> u32 {
     let enough = nodes.div_ceil(partitions.max(1));
     replicas.max(1).max(u32::try_from(enough).unwrap_or(u32::MAX))
@@ -67,9 +66,9 @@ fn home(rooms: &[Room], point: u64) -> usize {
     rooms.iter().position(share).unwrap_or(0)
 }
 
-/// Gives partitions of these sizes that have lost holders new ones: the least loaded nodes that are
-/// there and have room. Lost and surplus holders go from the list once as many others as are wanted
-/// have the data, which `holds` (of partition and node) tells. Whether anything has changed.
+/// Gives partitions that have lost holders new ones: the least loaded live nodes with enough space.
+/// Lost and surplus holders are dropped once enough others have the data, according to
+/// `holds(partition, node)`. Returns whether the placement changed.
 pub(super) fn repair(
     placement: &mut Placement,
     sizes: &[u64],
@@ -113,12 +112,11 @@ pub(super) fn repair(
     changed
 }
 
-/// Gives nodes that have less than their share of the places what they lack, from those that have
-/// more than theirs: of the first places, so that trials come to them, and of all, so that trials
-/// can stay. Newcomers lack everything, and whoever was away for long finds its places taken.
-/// What a node still `holds` (partition and node) goes first. Whoever gives up a place whose data it
-/// has stays in the list until [`repair`] finds that the taker has it too. Whether anything has
-/// changed.
+/// Moves replicas from nodes above their fair share to nodes below it, such as new nodes or those
+/// that were offline for long. It balances primary replicas, so that trials start on every node,
+/// and then all replicas, so that trials can stay there. Partitions that the receiver already
+/// `holds` are moved first. A donor that has the data stays in the list until [`repair`] finds that
+/// the receiver has it too. Returns whether the placement changed.
 pub(super) fn balance(
     placement: &mut Placement,
     sizes: &[u64],
@@ -153,26 +151,26 @@ pub(super) fn balance(
     changed
 }
 
-/// What each node should have of the places at the first ranks, by its slots.
+/// Each node's fair share, by slots, of the replicas at the first `ranks` ranks.
 struct Shares {
     ranks: usize,
     nodes: BTreeMap<NodeId, i64>,
-    /// How many places more than its share each node has.
+    /// How many replicas each node has above its share.
     surpluses: BTreeMap<NodeId, i64>,
 }
 
-/// A place that its holder can give up.
+/// A replica that its holder can give up.
 struct Place {
     at: usize,
     rank: usize,
-    /// The later rank at which the taker holds the same partition already.
+    /// The later rank at which the receiver already holds this partition.
     swaps: Option<usize>,
-    /// How many places more than its share the giver has.
+    /// How many replicas the donor has above its share.
     riches: i64,
 }
 
 impl Shares {
-    /// Shares are rounded down, so somebody has more than its own as long as another has less.
+    /// Shares are rounded down, so while one node is below its share, another is above.
     fn new(placement: &Placement, rooms: &[Room], ranks: usize) -> Self {
         let slots = |room: &Room| u64::from(room.slots.max(1));
         let (all, places) =
@@ -184,7 +182,7 @@ impl Shares {
         shares
     }
 
-    /// Takes in that places have changed hands.
+    /// Recomputes the surpluses after the placement has changed.
     fn count(&mut self, placement: &Placement) {
         self.surpluses = self.nodes.iter().map(|(node, share)| (*node, -share)).collect();
         for holder in placement.iter().flat_map(|holders| holders.iter().take(self.ranks)) {
@@ -192,8 +190,8 @@ impl Shares {
         }
     }
 
-    /// The place that `taker` should get next, if it has less than its share and `left` bytes for
-    /// what having a partition `costs` it.
+    /// The next replica to move to `taker`, if it is below its share. What the partition `costs` in
+    /// bytes must fit into `left`.
     fn place_for(
         &self,
         placement: &Placement,
@@ -206,18 +204,18 @@ impl Shares {
         }
         let cost = |place: &Place| if place.swaps.is_some() { 0 } else { costs(place.at) };
         let fits = self.on_offer(placement, taker).into_iter().filter(|it| cost(it) <= left);
-        // The last one of a stretch, so that what stays is still a stretch.
+        // Take the last partition of a range, so that the rest stays contiguous.
         fits.max_by_key(|it| (it.swaps.is_some(), cost(it) == 0, it.riches, it.at))
     }
 
-    /// The places that others could give to `taker`: at the first rank, where that is what is
-    /// shared, else at the later ones.
+    /// The replicas that other nodes could give to `taker`: primaries when balancing the first
+    /// rank, otherwise those at later ranks.
     fn on_offer(&self, placement: &Placement, taker: NodeId) -> Vec<Place> {
         let first = usize::from(self.ranks > 1);
         let mut places = Vec::new();
         for (at, holders) in placement.iter().enumerate() {
             let held = holders.iter().position(|holder| *holder == taker);
-            // Among all ranks nothing is gained by another order.
+            // Reordering within the counted ranks changes nothing.
             if held.is_some_and(|rank| rank < self.ranks) {
                 continue;
             }

@@ -1,47 +1,47 @@
-//! Which nodes have reported to the leader, and whether letters reach them.
+//! The leader's failure detector: which nodes have reported, and whether messages reach them.
 //!
-//! Gossip goes round a cut between two nodes, letters do not, and a session may stand for long
-//! over a network that is cut. So the leader also asks every node for an answer, again and again:
-//! one that gives none, or has no session, is of no use to it, whatever gossip says.
+//! Gossip routes around a partition between two nodes, but messages do not, and a session can stay
+//! open long after the network is cut. So the leader also sends heartbeats. A node that does not
+//! acknowledge them, or has no session, is unreachable whatever gossip says.
 
 use super::letter::Life;
 use crate::ids::{Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// A node that does not report is asked again after this time.
+/// A report request is repeated after this time.
 const ASK_AGAIN_MILLIS: u64 = 500;
 
-/// How often every node is asked for an answer.
+/// The heartbeat interval.
 const BEAT_MILLIS: u64 = 1_000;
 
-/// A node that has not answered what it was asked so long ago is out of reach.
+/// A node is unreachable if the last heartbeat that it acknowledged is this old.
 const SILENCE_MILLIS_MAX: u64 = 3_000;
 
-/// A node that has been out of reach for so long is taken for gone.
+/// A node that has been unreachable for this long is considered gone.
 const OUT_OF_REACH_MILLIS_MAX: u64 = 3_000;
 
-/// How many beats are remembered: answers to earlier ones count no more.
+/// How many heartbeats are remembered. Acknowledgements of older ones are ignored.
 const BEATS_MAX: usize = 64;
 
-/// How a node is, as somebody sees it, the best first.
+/// A node's liveness as seen by an observer, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Presence {
-    /// It is there.
+    /// It is responsive.
     Alive,
-    /// It has been silent for longer than is usual.
+    /// It has been silent for longer than usual.
     Suspected,
-    /// It is taken for gone.
+    /// It is considered gone.
     Left,
 }
 
-/// What has changed about a life of a node.
+/// A change in the liveness of an incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sight {
-    /// It is there, has not reported, and is to be asked for that now.
+    /// It is alive but has not reported. Request a report now.
     Unknown,
-    /// It has reported, and is silent.
+    /// It has reported, and has become unresponsive.
     Suspected,
-    /// It was silent, and is heard again.
+    /// It was suspected, and is responsive again.
     Trusted,
     /// It has reported, and is gone.
     Gone,
@@ -51,23 +51,24 @@ pub enum Sight {
 #[derive(Debug, Clone)]
 struct Known<L> {
     life: L,
-    /// Since when letters do not come and go.
+    /// When it became unreachable.
     out_of_reach: Option<Moment>,
-    /// When the newest beat was sent that it has answered; at first when it reported.
+    /// The send time of the latest heartbeat that it acknowledged; initially the time of its
+    /// report.
     answered: Moment,
     suspected: bool,
     draining: bool,
 }
 
-/// What a leader knows of that; `L` names one life of a node: what sessions are with.
+/// The leader's view of node liveness. `L` identifies an incarnation, the endpoint of a session.
 #[derive(Debug, Clone)]
 pub struct Reachability<L> {
     known: BTreeMap<NodeId, Known<L>>,
-    /// The nodes by their lives.
+    /// The node id of each incarnation.
     nodes: BTreeMap<L, NodeId>,
-    /// When somebody was last asked for a report.
+    /// When each incarnation was last asked for a report.
     asked: BTreeMap<L, Moment>,
-    /// The last beats, and when they were sent.
+    /// The recent heartbeats and their send times.
     beats: VecDeque<(u64, Moment)>,
 }
 
@@ -79,7 +80,7 @@ impl<L> Default for Reachability<L> {
 }
 
 impl Reachability<Life> {
-    /// Another life of the same name that has reported, and its node.
+    /// Another reported incarnation with the same name, and its node id.
     pub fn other_life(&self, life: &Life) -> Option<(Life, NodeId)> {
         let of = |boot| Life { boot, ..life.clone() };
         let mut all = self.nodes.range(of(0)..=of(u64::MAX));
@@ -88,7 +89,7 @@ impl Reachability<Life> {
 }
 
 impl<L: Clone + Ord> Reachability<L> {
-    /// A life of a node has reported.
+    /// Records that an incarnation has reported.
     pub fn reported(&mut self, node: NodeId, life: L, draining: bool, now: Moment) {
         self.asked.remove(&life);
         if let Some(earlier) = self.life(node).cloned() {
@@ -99,22 +100,22 @@ impl<L: Clone + Ord> Reachability<L> {
         self.known.insert(node, Known { life, out_of_reach, answered, suspected, draining });
     }
 
-    /// The life of a node that has reported.
+    /// The reported incarnation of a node.
     pub fn life(&self, node: NodeId) -> Option<&L> {
         self.known.get(&node).map(|known| &known.life)
     }
 
-    /// The node of which this life has reported.
+    /// The node id of a reported incarnation.
     pub fn node(&self, life: &L) -> Option<NodeId> {
         self.nodes.get(life).copied()
     }
 
-    /// All lives that have reported.
+    /// All reported incarnations.
     pub fn lives(&self) -> impl Iterator<Item = &L> {
         self.known.values().map(|known| &known.life)
     }
 
-    /// The number to ask all of them to answer now, if it is time for that.
+    /// The sequence number of the heartbeat to send to all nodes, if one is due.
     pub fn beat(&mut self, now: Moment) -> Option<u64> {
         let last = self.beats.back().copied();
         if last.is_some_and(|(_, at)| now.millis_since(at) < BEAT_MILLIS) {
@@ -128,7 +129,7 @@ impl<L: Clone + Ord> Reachability<L> {
         Some(number)
     }
 
-    /// A node has answered with this number.
+    /// Records that a node acknowledged this heartbeat.
     pub fn answered(&mut self, node: NodeId, number: u64) {
         let sent = self.beats.iter().find(|(known, _)| *known == number).map(|(_, at)| *at);
         if let (Some(sent), Some(known)) = (sent, self.known.get_mut(&node)) {
@@ -136,7 +137,7 @@ impl<L: Clone + Ord> Reachability<L> {
         }
     }
 
-    /// Looks at a life of a node: how gossip sees it, and whether there is a session with it.
+    /// Combines an incarnation's gossip state, session and heartbeats, and returns any change.
     pub fn look(
         &mut self,
         node: NodeId,
@@ -153,7 +154,7 @@ impl<L: Clone + Ord> Reachability<L> {
         }
     }
 
-    /// How a life that has reported is as far as letters tell.
+    /// The liveness of an incarnation according to its session and heartbeats.
     fn by_letters(&mut self, node: NodeId, life: &L, session: bool, now: Moment) -> Presence {
         let Some(known) = self.reporter(node, life) else { return Presence::Alive };
         if session && now.millis_since(known.answered) < SILENCE_MILLIS_MAX {
@@ -183,8 +184,8 @@ impl<L: Clone + Ord> Reachability<L> {
         known.is_some_and(|known| std::mem::replace(&mut known.suspected, suspected) != suspected)
     }
 
-    /// A life of a node is over; whether it had reported. It may come back, thawed: then it is
-    /// asked at once.
+    /// Forgets an incarnation, and returns whether it had reported. If it was only frozen and
+    /// returns, it is asked for a report at once.
     pub fn forget(&mut self, node: NodeId, life: &L) -> bool {
         self.asked.remove(life);
         let reported = self.reporter(node, life).is_some();
@@ -195,13 +196,13 @@ impl<L: Clone + Ord> Reachability<L> {
         reported
     }
 
-    /// A node wants to leave; whether that is news.
+    /// Marks a node as draining. Returns whether it was not draining before.
     pub fn drain(&mut self, node: NodeId) -> bool {
         let known = self.known.get_mut(&node);
         known.is_some_and(|known| !std::mem::replace(&mut known.draining, true))
     }
 
-    /// The nodes that want to leave.
+    /// The draining nodes.
     pub fn draining(&self) -> Vec<NodeId> {
         let draining = self.known.iter().filter(|(_, known)| known.draining);
         draining.map(|(node, _)| *node).collect()
@@ -218,7 +219,7 @@ mod tests {
 
     const NODE: NodeId = NodeId(1);
 
-    /// One life of a node has reported, at second 0.
+    /// One incarnation has reported at time 0.
     fn reported() -> Reachability<u8> {
         let mut reachability = Reachability::default();
         reachability.reported(NODE, 7, false, Moment(0));
@@ -229,7 +230,7 @@ mod tests {
         Moment(seconds * 1000)
     }
 
-    /// A second in which the node answers at once.
+    /// Sends a heartbeat, which the node acknowledges at once.
     fn answer(reachability: &mut Reachability<u8>, seconds: u64) {
         if let Some(number) = reachability.beat(at(seconds)) {
             reachability.answered(NODE, number);

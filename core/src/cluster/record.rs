@@ -1,4 +1,4 @@
-//! The format of a cluster's journal: records of studies, and what concerns the studies together.
+//! The records of a cluster's journal: those of individual studies, and cluster-wide ones.
 
 use super::diary::Entry as DiaryEntry;
 use super::founding::ClusterId;
@@ -18,7 +18,7 @@ use std::ops::RangeInclusive;
 /// The priorities that a study may have; shares of the slots are proportional to them.
 pub const PRIORITIES: RangeInclusive<u32> = 1..=100;
 
-/// The priority of a study that was given none.
+/// The default priority of a study.
 pub const PRIORITY: u32 = 10;
 
 /// A study of the cluster, numbered from 0 in order of submission.
@@ -47,138 +47,124 @@ impl fmt::Display for StudyId {
     }
 }
 
-/// Everything that can happen to a cluster, in the past tense.
+/// A record of the cluster's journal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum ClusterRecord {
-    /// All first voters have stored that they vote: the cluster exists.
+    /// Bootstrap is complete: all initial voters have persisted their membership.
     #[n(0)]
     Founded {
-        /// Its number.
         #[n(0)]
         cluster: ClusterId,
-        /// How many nodes are to vote.
+        /// The target number of voters.
         #[n(1)]
         voters: u32,
-        /// The cluster that it continues, if that had lost too many voters.
+        /// The cluster that it replaces after a forced recovery.
         #[n(2)]
         after: Option<ClusterId>,
     },
     /// A node was seen for the first time, or under a new name.
     #[n(1)]
     NodeNamed {
-        /// The node.
         #[n(0)]
         node: NodeId,
-        /// Its name.
         #[n(1)]
         name: String,
-        /// When.
         #[n(2)]
         at: Moment,
     },
-    /// An operator has decided something about members.
+    /// An operator changed the membership.
     #[n(2)]
     MembersOrdered(#[n(0)] MemberOrder),
-    /// Something happened to a study; its first entry is its creation.
+    /// A record of one study. A study's first record is its creation.
     #[n(3)]
     Study {
-        /// Which study.
         #[n(0)]
         study: StudyId,
-        /// What.
         #[n(1)]
         entry: Entry,
     },
-    /// It was decided which nodes hold a study's data.
+    /// A study's data placement was set.
     #[n(4)]
     Placed {
-        /// Which study.
         #[n(0)]
         study: StudyId,
         /// The holders of each partition.
         #[n(1)]
         placement: Placement,
     },
-    /// A study's share of the slots was set.
+    /// A study's priority was set.
     #[n(5)]
     Prioritised {
-        /// Which study.
         #[n(0)]
         study: StudyId,
         /// One of [`PRIORITIES`].
         #[n(1)]
         priority: u32,
     },
-    /// Somebody asked for a study to run, pause or end. What follows from it may take as long as
-    /// the units under way; this says that it will not be forgotten.
+    /// A user requested that a study run, pause or be cancelled. Reaching that state waits for the
+    /// running units, so the request itself is recorded.
     #[n(6)]
     Wanted {
-        /// Which study.
         #[n(0)]
         study: StudyId,
-        /// What is wanted of it.
         #[n(1)]
         wanted: Wanted,
     },
-    /// Somebody removed a study that was over: its name is free, its data of no use.
+    /// A user removed an ended study. Its name is free, and its data is no longer needed.
     #[n(7)]
     Removed {
-        /// Which study.
         #[n(0)]
         study: StudyId,
     },
-    /// Something for the cluster's diary.
+    /// An entry of the event log.
     #[n(8)]
     Noted(#[n(0)] DiaryEntry),
-    /// Somebody may use the cluster from a browser, or may no more.
+    /// A dashboard user was added, changed or removed.
     #[n(9)]
     UserSet {
-        /// The name.
         #[n(0)]
         name: String,
-        /// `None` for no more.
+        /// `None` removes the user.
         #[n(1)]
         user: Option<User>,
     },
-    /// Somebody said something of a study.
+    /// A study's label changed.
     #[n(10)]
     Labelled {
-        /// Which study.
         #[n(0)]
         study: StudyId,
-        /// All that is said of it now.
+        /// The complete new label.
         #[n(1)]
         label: Label,
     },
-    /// The address that a study names has heard of the study, as far as so many records tell.
+    /// A study's webhook was notified.
     #[n(11)]
     Told {
-        /// Which study.
         #[n(0)]
         study: StudyId,
-        /// How many records it had.
+        /// The study's record count at the notification.
         #[n(1)]
         records: u64,
     },
 }
 
-/// What users want of a study.
+/// The state of a study that users have requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
 pub enum Wanted {
-    /// It is to run.
+    /// Keep running.
     #[default]
     #[n(0)]
     Running,
-    /// It is to pause when its units are done.
+    /// Pause when the running units are done.
     #[n(1)]
     Paused,
-    /// It is to end when its units are done.
+    /// End when the running units are done.
     #[n(2)]
     Cancelled,
 }
 
 impl Wanted {
-    /// What an event of a user asks for.
+    /// The state that a user's event requests, if any.
     pub(super) fn by(event: &Event) -> Option<Self> {
         match event {
             Event::PauseRequested => Some(Wanted::Paused),
@@ -188,7 +174,7 @@ impl Wanted {
         }
     }
 
-    /// The event that asks an engine for it.
+    /// The event that moves an engine to this state.
     pub(super) fn event(self) -> Option<Event> {
         match self {
             Wanted::Running => None,
@@ -204,10 +190,10 @@ impl ClusterRecord {
         encoding::encode(self, Format::NEWEST)
     }
 
-    /// Reads what [`ClusterRecord::encode`] wrote.
+    /// Decodes what [`ClusterRecord::encode`] wrote.
     ///
     /// # Errors
-    /// A newer format, or bytes that are no record. Never panics.
+    /// Fails on a newer format or malformed bytes. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         encoding::decode(bytes)
     }

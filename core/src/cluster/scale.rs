@@ -1,8 +1,8 @@
-//! A large cluster without faults in virtual time, to measure what decisions cost. Nodes compute
-//! nothing: they only say what real ones would say, as often as real ones do.
+//! A benchmark of the coordinator: a large, fault-free cluster in virtual time. Nodes compute
+//! nothing, but send the same events at the same rate as real ones.
 //!
-//! Core reads no clock. Whoever measures calls [`World::next_event`], [`World::decide`] and
-//! [`World::carry_out`] in turn, and takes the time of `decide` alone: that is what a leader spends.
+//! Core reads no clock. The benchmark calls [`World::next_event`], [`World::decide`] and
+//! [`World::carry_out`] in turn, and times only `decide`, which is the leader's cost.
 
 use super::coordinator::{ClusterCommand, ClusterEvent, Coordinator, Ticket};
 use super::letter::Report;
@@ -16,49 +16,49 @@ use crate::spec::Spec;
 use crate::unit::{Metrics, Output, Step};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// How long a training unit takes, give or take 3 %.
+/// The duration of a training unit, within 3 %.
 const UNIT_MILLIS: u64 = 1_000;
 
 /// How long a validation takes.
 const VALIDATION_MILLIS: u64 = 250;
 
-/// How long a checkpoint takes from node to node.
+/// How long it takes to copy a checkpoint between nodes.
 const COPY_MILLIS: u64 = 10;
 
-/// How long the journal takes for what has come together.
+/// How long the journal takes to commit a batch.
 const COMMIT_MILLIS: u64 = 5;
 
-/// How often a node says what it runs.
+/// How often a node reports its running units.
 const BEAT_MILLIS: u64 = 1_000;
 
 const CLASS: Digest = Digest([7; 32]);
 
-/// How large everything is.
+/// The size of the benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Case {
     /// Number of nodes.
     pub nodes: u32,
-    /// Slots of each.
+    /// Slots per node.
     pub slots: u32,
     /// Trials of the study.
     pub trials: u32,
-    /// How many of them are under way at once; `None` for twice the number of slots.
+    /// The number of concurrent trials; `None` for twice the number of slots.
     pub under_way: Option<u32>,
     /// Partitions of the data.
     pub partitions: u32,
-    /// On how many nodes each partition lies.
+    /// The replication factor.
     pub replicas: u32,
 }
 
-/// Something that will happen.
+/// A scheduled simulation event.
 enum Happening {
-    /// The coordinator hears this.
+    /// Deliver an event to the coordinator.
     Told(ClusterEvent),
-    /// A unit comes to its end.
+    /// A unit finishes.
     Computed(StudyId, Try),
-    /// Everything that the journal was given is durable.
+    /// All appended records become durable.
     Committed,
-    /// A node says what it runs.
+    /// A node reports its running units.
     Beat(NodeId),
 }
 
@@ -78,10 +78,10 @@ pub struct World {
     nodes: BTreeMap<NodeId, Node>,
     slots: u32,
     stamps: u64,
-    /// What the coordinator hears now.
+    /// Events that are ready for the coordinator.
     told: VecDeque<ClusterEvent>,
     commands: Vec<ClusterCommand>,
-    /// The newest batch that the journal has and that is not durable.
+    /// The newest appended batch that is not durable yet.
     pending: Option<Ticket>,
     copy_millis: u64,
     units: u64,
@@ -89,7 +89,7 @@ pub struct World {
 }
 
 impl World {
-    /// All nodes are there, the data is on them, and the study has just been submitted.
+    /// A cluster whose nodes have all joined and hold their data, with a newly submitted study.
     pub fn new(case: &Case) -> Self {
         let creation = creation(case);
         let room = |node| Room { node: NodeId(node), slots: case.slots, bytes: 1 << 50 };
@@ -114,7 +114,7 @@ impl World {
         };
         for node in rooms.iter().map(|room| room.node) {
             world.told.push_back(world.report(node));
-            // Not all at once.
+            // Stagger the heartbeats.
             world.plan(node.0 % BEAT_MILLIS, Happening::Beat(node));
         }
         let (creation, priority) = (Box::new(creation), PRIORITY);
@@ -122,12 +122,12 @@ impl World {
         world
     }
 
-    /// With another time for a checkpoint's way from node to node.
+    /// Sets the time it takes to copy a checkpoint between nodes.
     pub fn with_copy_millis(self, copy_millis: u64) -> Self {
         Self { copy_millis, ..self }
     }
 
-    /// What the coordinator hears next; `None` when the study is over.
+    /// The coordinator's next event; `None` when the study has ended.
     pub fn next_event(&mut self) -> Option<ClusterEvent> {
         while self.told.is_empty() && !self.ended {
             let next = self.agenda.first_key_value().map(|((at, _), _)| *at);
@@ -142,13 +142,13 @@ impl World {
         self.told.pop_front().filter(|_| !self.ended)
     }
 
-    /// The coordinator decides. What it wants waits for [`World::carry_out`].
+    /// Runs the coordinator on an event. Its commands are buffered for [`World::carry_out`].
     pub fn decide(&mut self, event: ClusterEvent) {
         self.coordinator.handle(self.now, event);
         self.commands.extend(std::iter::from_fn(|| self.coordinator.poll()));
     }
 
-    /// The cluster does what the coordinator wants.
+    /// Executes the buffered commands.
     ///
     /// # Panics
     /// If the coordinator has broken an invariant.
@@ -224,7 +224,7 @@ impl World {
         }
     }
 
-    /// A trainer fetches what it lacks, and computes.
+    /// Fetches the input checkpoint if necessary, and schedules the unit's completion.
     fn start(&mut self, study: StudyId, start: &Start) {
         let attempt = start.attempt;
         let slot = attempt.slot;
@@ -262,7 +262,7 @@ impl World {
         self.told.push_back(ClusterEvent::Study { study, event });
     }
 
-    /// A blob comes to a node's disk; what the node says then.
+    /// Stores a blob on a node, and returns the event that the node sends.
     fn store(&mut self, node: NodeId, blob: Digest) -> ClusterEvent {
         self.stamps += 1;
         let stamp =

@@ -4,22 +4,21 @@ use super::record::StudyId;
 use crate::ids::Moment;
 use std::collections::BTreeMap;
 
-/// What a study could use and how much it counts.
+/// A study's demand for slots, its weight and its recent usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Claim {
     /// Units that run or could start.
     pub(super) demand: usize,
     /// Its priority.
     pub(super) weight: u32,
-    /// The slot time that it has had lately, in milliseconds.
+    /// Its recent slot time, in milliseconds.
     pub(super) had: u64,
 }
 
-/// Hands out `slots` one by one, each to the study that has least for its weight and still wants
-/// one; of equals to the one that has had least lately for its weight. A study that has none yet
-/// comes before all that have some, so that a low priority means little, not nothing; of several
-/// such the one that has had least comes first. So studies take turns where slots do not come out
-/// even, or are fewer.
+/// Assigns `slots` one at a time, each to the study with unmet demand that has the fewest for its
+/// weight. Ties go to the lowest recent usage for its weight. A study without any slot comes first,
+/// so a low priority never starves; among those, the lowest recent usage wins. Studies therefore
+/// take turns when the slots do not divide evenly or are too few.
 pub(super) fn shares(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeMap<StudyId, usize> {
     let mut shares = shares_in_any_case(claims, slots);
     for _ in shares.values().sum()..slots {
@@ -44,9 +43,9 @@ pub(super) fn shares(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeMa
     shares
 }
 
-/// What each study gets whoever had how much lately: all but a few of the slots. Everybody has one,
-/// or `level` hundredths of a slot for each unit of weight, with the highest level at which there
-/// are slots enough.
+/// The shares that do not depend on recent usage, which cover all but a few slots. Each study gets
+/// `level` hundredths of a slot per unit of weight, and at least one. Binary search finds the
+/// highest level that fits.
 fn shares_in_any_case(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeMap<StudyId, usize> {
     let share = |claim: &Claim, level: usize| {
         (level * claim.weight.max(1) as usize / 100).max(1).min(claim.demand)
@@ -63,16 +62,16 @@ fn shares_in_any_case(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeM
     claims.iter().map(|(study, claim)| (*study, share(claim, level))).collect()
 }
 
-/// How fast it is forgotten who has had what: this is the mean time, in milliseconds.
+/// The time constant of the exponential decay of usage.
 const MEMORY_MILLIS: u64 = 30_000;
 
-/// A part of it is forgotten so often.
+/// The interval at which the decay is applied.
 const STEP_MILLIS: u64 = 1_000;
 
-/// After so many steps nothing is left of what was before.
+/// After this many steps, earlier usage has decayed completely.
 const STEPS_MAX: u64 = 2_000;
 
-/// The slot time that each study has had lately.
+/// Each study's recent slot time, with exponential decay.
 #[derive(Debug, Clone)]
 pub(super) struct Account {
     had: BTreeMap<StudyId, u64>,
@@ -80,13 +79,12 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// An account that begins now.
     pub(super) fn since(now: Moment) -> Self {
         Self { had: BTreeMap::new(), since: now }
     }
 
-    /// Time passes, in which studies have had `running` slots; all others are forgotten. It does not
-    /// matter how often somebody tells of that.
+    /// Advances to `now`, charging each study for its `running` slots and forgetting all other
+    /// studies. The result does not depend on how often this is called.
     pub(super) fn pass(&mut self, now: Moment, running: impl Iterator<Item = (StudyId, usize)>) {
         if now <= self.since {
             return;
@@ -111,7 +109,7 @@ impl Account {
         }
     }
 
-    /// What a study has had.
+    /// A study's recent slot time, in milliseconds.
     pub(super) fn of(&self, study: StudyId) -> u64 {
         self.had.get(&study).copied().unwrap_or_default()
     }
@@ -190,7 +188,7 @@ mod tests {
         let one_by_one = |claims: &BTreeMap<StudyId, Claim>, slots: usize| {
             let mut shares: BTreeMap<StudyId, usize> = claims.keys().map(|id| (*id, 0)).collect();
             for _ in 0..slots {
-                // The key by which a slot goes to a study, as a fraction of a common number.
+                // Compare the fractions over a common denominator.
                 let all: u64 = claims.values().map(|it| u64::from(it.weight)).product();
                 let key = |(study, claim): &(&StudyId, &Claim)| {
                     let (has, part) = (shares[*study] as u64, all / u64::from(claim.weight));

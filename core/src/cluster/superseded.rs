@@ -1,6 +1,6 @@
-//! Which records of a cluster's journal nobody needs any more: those of studies that were removed,
-//! values that have newer ones, entries that the diary has dropped. Whoever folds the journal
-//! without them comes to the same [`Catalog`](super::Catalog).
+//! Finds the journal records that compaction may drop: those of removed studies, overwritten
+//! values, and entries evicted from the event log. Folding the journal without them gives the same
+//! [`Catalog`](super::Catalog).
 
 use super::diary;
 use super::record::{ClusterRecord, StudyId};
@@ -9,10 +9,10 @@ use crate::record::Record;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-/// So many records may be of no use until it is worth while to remove them.
+/// The number of obsolete records at which compaction is worthwhile.
 const USELESS_MAX: u64 = 256;
 
-/// Something of which only the newest record counts.
+/// A key of which only the newest record matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     Name(NodeId),
@@ -21,11 +21,11 @@ enum Subject {
     Wanted(StudyId),
     Label(StudyId),
     Told(StudyId),
-    /// The removal of the study with the highest number: without it the number would be given again.
+    /// The removal of the study with the highest id. Without it, that id would be reused.
     Removal,
 }
 
-/// Numbers of records: ranges in order that do not touch each other.
+/// A set of record numbers, as sorted, non-adjacent ranges.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Numbers(Vec<Range<u64>>);
 
@@ -33,7 +33,7 @@ impl Numbers {
     fn add(&mut self, range: Range<u64>) {
         let first = self.0.partition_point(|known| known.end < range.start);
         let after = self.0.partition_point(|known| known.start <= range.end);
-        // Those that it touches become one with it.
+        // Merge the ranges that it overlaps or touches.
         let touched = &self.0[first..after];
         let start = touched.first().map_or(range.start, |it| it.start.min(range.start));
         let end = touched.last().map_or(range.end, |it| it.end.max(range.end));
@@ -45,7 +45,7 @@ impl Numbers {
     }
 }
 
-/// The bookkeeping of records that are needed, and of those that are not. Follows the journal.
+/// Tracks which records are obsolete, by observing every record of the journal.
 #[derive(Debug, Clone, Default)]
 pub struct Superseded {
     studies: BTreeMap<StudyId, Numbers>,
@@ -56,10 +56,10 @@ pub struct Superseded {
 }
 
 impl Superseded {
-    /// Takes in the next record.
+    /// Observes the next record.
     pub fn note(&mut self, Seq(number): Seq, record: &ClusterRecord) {
         match record {
-            // Few, and each of them counts.
+            // These are few, and all of them stay relevant.
             ClusterRecord::Founded { .. }
             | ClusterRecord::MembersOrdered(_)
             | ClusterRecord::UserSet { .. } => {}
@@ -115,14 +115,14 @@ impl Superseded {
         self.useless.add(number..number + 1);
     }
 
-    /// The numbers of the records that are to leave the journal now, if it is worth while. They are
-    /// not told again.
+    /// Takes the numbers of the records to drop, if there are enough of them. They are not returned
+    /// again.
     pub fn take_due(&mut self) -> Option<Vec<Range<u64>>> {
         let due = self.useless.count() >= USELESS_MAX;
         due.then(|| std::mem::take(&mut self.useless).0)
     }
 
-    /// These are still in the journal.
+    /// Puts back records that could not be dropped.
     pub fn give_back(&mut self, ranges: Vec<Range<u64>>) {
         ranges.into_iter().for_each(|range| self.useless.add(range));
     }
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(numbers.count(), 30);
     }
 
-    /// The life of a study among others, up to its removal.
+    /// The records of one study, optionally ending with its removal.
     fn life(study: StudyId, removed: bool) -> Vec<ClusterRecord> {
         let entry = journal(creation(1, 1, 2), vec![]).remove(0);
         let mut records = vec![

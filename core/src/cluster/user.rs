@@ -1,4 +1,4 @@
-//! People who may use a cluster from a browser or by programs, without its secret.
+//! Users who access a cluster through the dashboard or the REST API, without its secret.
 
 use crate::ids::{Digest, Moment};
 use minicbor::{Decode, Encode};
@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What somebody may do; each may also do what those before it may.
+/// A user's role. Each role includes the permissions of those before it.
 #[derive(
     Debug,
     Clone,
@@ -23,13 +23,13 @@ use std::fmt;
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Rights {
-    /// See everything.
+    /// May view everything.
     #[n(0)]
     Viewer,
-    /// Steer studies.
+    /// May also manage studies.
     #[n(1)]
     User,
-    /// Steer the cluster.
+    /// May also manage the cluster.
     #[n(2)]
     Admin,
 }
@@ -44,16 +44,16 @@ impl fmt::Display for Rights {
     }
 }
 
-/// Somebody who has a token.
+/// A user with an access token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct User {
-    /// What the token is good for.
+    /// The role that the token grants.
     #[n(0)]
     pub rights: Rights,
-    /// The digest of the token, which is kept nowhere.
+    /// The token's hash. The token itself is not stored.
     #[n(1)]
     pub token: Digest,
-    /// When it ends.
+    /// When the token expires.
     #[n(2)]
     pub until: Moment,
 }

@@ -1,60 +1,59 @@
-//! Who votes. The leader looks again and again and makes one change at a time, until as many nodes
-//! vote as should, all of them there. So a voter that is gone for long, or has lost its disk, is
-//! replaced by a node that lives, and is let go only when its successor has caught up.
+//! Voter management. The leader periodically makes one membership change at a time, until the
+//! target number of live nodes vote. A voter that has been offline for long, or has lost its disk,
+//! is replaced by a live node, but only after its successor has caught up.
 
 use super::members::Members;
 use crate::ids::NodeId;
 use std::collections::BTreeSet;
 
-/// A node as the leader sees it.
+/// The leader's view of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
-    /// Its number.
     pub node: NodeId,
-    /// For how long nothing has been heard of it, in milliseconds; `None` if it is there.
+    /// How long it has been unresponsive; `None` if it is live.
     pub gone_millis: Option<u64>,
     /// Whether its disk is lost: its process is dead, and another node has its name.
     pub replaced: bool,
-    /// Whether it finishes its units and leaves.
     pub draining: bool,
     /// Whether it has all of the journal but the newest entries.
     pub caught_up: bool,
 }
 
-/// What the leader knows when it looks who should vote.
+/// The inputs from which the leader decides who should vote.
 #[derive(Debug, Clone)]
 pub struct Polls<'a> {
     /// The leader itself.
     pub me: NodeId,
-    /// Who votes now.
+    /// The current voters.
     pub voters: &'a BTreeSet<NodeId>,
-    /// Who follows the journal without a vote.
+    /// The nodes that replicate the journal without voting.
     pub learners: &'a BTreeSet<NodeId>,
-    /// All nodes that are there, and all voters.
+    /// All live nodes, and all voters.
     pub seen: &'a [Seen],
-    /// What operators want.
+    /// The operators' promotions, demotions and removals.
     pub members: &'a Members,
-    /// How many should vote.
+    /// The target number of voters.
     pub wanted: u32,
-    /// A voter that has been gone for so long is replaced.
+    /// The timeout after which an offline voter is replaced.
     pub patience_millis: u64,
 }
 
-/// A change of the journal's members.
+/// A change of the Raft membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VoterChange {
-    /// This node is to follow the journal.
+    /// Add this node as a learner.
     Follow(NodeId),
-    /// These nodes are to vote; those that did so before follow from now on.
+    /// Make these nodes the voters. Former voters become learners.
     Vote(BTreeSet<NodeId>),
-    /// This node need not follow any more: it is gone.
+    /// Remove this learner, which is gone.
     Forget(NodeId),
-    /// Another node is to lead, since this one is not to vote.
+    /// Transfer leadership, because this node should not vote.
     HandOver,
 }
 
 impl Polls<'_> {
-    /// The next change that is due and possible. `None` if all is well, or nothing can be done now.
+    /// The next change that is needed and possible. `None` if none is needed, or none is possible
+    /// now.
     pub fn next_change(&self) -> Option<VoterChange> {
         let chosen = self.choose();
         let new = |node: &&NodeId| !self.voters.contains(node);
@@ -72,24 +71,24 @@ impl Polls<'_> {
         if chosen.contains(&self.me) {
             return Some(VoterChange::Vote(chosen));
         }
-        // Whoever leads makes the others voters first, and is made none by the next leader.
+        // The leader first makes the others voters, and is then demoted by the next leader.
         let with_me: BTreeSet<NodeId> = chosen.into_iter().chain([self.me]).collect();
         let done = with_me == *self.voters;
         Some(if done { VoterChange::HandOver } else { VoterChange::Vote(with_me) })
     }
 
-    /// Who should vote.
+    /// The set of nodes that should vote.
     fn choose(&self) -> BTreeSet<NodeId> {
         let mut able: Vec<&Seen> = self.seen.iter().filter(|seen| self.may_vote(seen)).collect();
         able.sort_by_key(|seen| self.rank(seen));
         able.truncate(self.wanted as usize);
-        // One more voter than an odd number bears no more losses.
+        // An even number of voters tolerates no more failures than the odd number below it.
         let grows = able.len() > self.voters.len();
         if able.len().is_multiple_of(2) && grows && able.len() < self.wanted as usize {
             able.pop();
         }
         let mut chosen: BTreeSet<NodeId> = able.into_iter().map(|seen| seen.node).collect();
-        // Whoever has no successor keeps his vote: without him fewer losses would be borne.
+        // A voter without a successor keeps its vote, or the cluster would tolerate fewer failures.
         let kept = self.voters.iter().filter(|node| !self.members.is_removed(**node));
         for node in kept {
             if chosen.len() >= (self.wanted as usize).min(self.voters.len()) {
@@ -106,9 +105,9 @@ impl Polls<'_> {
         there && !self.members.is_removed(seen.node) && !seen.replaced && !seen.draining
     }
 
-    /// The lower, the sooner a node votes: those that an operator wants, then whoever votes already,
-    /// the leader first, then whoever knows most of the journal. Who was demoted votes only for want of
-    /// others.
+    /// The preference for a node as a voter, lowest first: promoted nodes, then current voters with
+    /// the leader first, then those with most of the journal. Demoted nodes vote only if there are
+    /// too few others.
     fn rank(&self, seen: &Seen) -> impl Ord + use<> {
         (
             self.members.is_demoted(seen.node),
@@ -132,7 +131,7 @@ impl Polls<'_> {
         self.learners.iter().find(gone).copied()
     }
 
-    /// A node that nobody has seen is gone for ever.
+    /// The observation of a node. One that was never seen counts as permanently gone.
     fn of(&self, node: NodeId) -> Seen {
         let seen = self.seen.iter().find(|seen| seen.node == node).cloned();
         let gone_millis = Some(u64::MAX);

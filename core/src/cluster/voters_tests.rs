@@ -1,4 +1,4 @@
-//! Who votes, case by case, and that it comes to rest whatever nodes do.
+//! Tests of voter selection, and that it converges whatever nodes do.
 
 use super::*;
 use crate::cluster::members::MemberOrder;
@@ -22,7 +22,7 @@ fn nodes(numbers: impl IntoIterator<Item = u64>) -> BTreeSet<NodeId> {
 }
 
 impl Cluster {
-    /// `voters` of `all` nodes vote, and all are there.
+    /// `all` live nodes, of which `voters` vote.
     fn of(voters: u64, all: u64, wanted: u32) -> Self {
         let seen = |number| Seen {
             node: NodeId(number),
@@ -68,7 +68,7 @@ impl Cluster {
         self
     }
 
-    /// Makes all changes that are due; gives back how many.
+    /// Applies changes until none is due, and returns their number.
     fn settle(&mut self) -> usize {
         for changes in 0..50 {
             match self.next() {

@@ -1,19 +1,19 @@
-//! Reads the text of a constraint from left to right, the loosest binding first.
+//! A recursive-descent parser for constraints, with one method for each precedence level.
 
 use super::{Comparison, NoConstraint, Summary, Term, Test};
 use crate::value::Value;
 
-/// What is left to read.
+/// The parser's state: the remaining input.
 pub(super) struct Reader<'a> {
     rest: &'a str,
-    /// So many brackets are open.
+    /// The number of open brackets.
     open: u32,
 }
 
-/// So many brackets may be open at once: what stands in one may have to be read twice.
+/// Limits nesting, because backtracking may parse the contents of a bracket twice.
 const OPEN_MAX: u32 = 8;
 
-/// A sign stands before those that it begins with.
+/// Longer operators come before their prefixes.
 const COMPARISONS: [(&str, Comparison); 7] = [
     ("==", Comparison::Equal),
     ("!=", Comparison::Different),
@@ -36,7 +36,7 @@ impl<'a> Reader<'a> {
         Self { rest: text.trim(), open: 0 }
     }
 
-    /// The whole text.
+    /// Parses the whole input.
     pub(super) fn read(mut self) -> Result<Test, NoConstraint> {
         let test = self.any()?;
         if self.rest.is_empty() { Ok(test) } else { self.refuse("and, or, or the end") }
@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
         Ok(if tests.len() == 1 { tests.remove(0) } else { Test::All(tests) })
     }
 
-    /// A comparison, or several in brackets. A bracket may as well begin a sum.
+    /// A comparison, or a bracketed predicate. A bracket may also start an arithmetic expression.
     fn test(&mut self) -> Result<Test, NoConstraint> {
         let start = self.rest;
         if !self.takes("(") {
@@ -69,7 +69,7 @@ impl<'a> Reader<'a> {
             return several;
         }
         self.rest = start;
-        // Of two mistakes the one that comes later tells more.
+        // If both parses fail, the error that got further is more informative.
         let left =
             |found: &Result<Test, NoConstraint>| found.as_ref().err().map(|it| it.found.len());
         let single = self.comparison();
@@ -175,7 +175,7 @@ impl<'a> Reader<'a> {
         Ok(Term::Of(*summary, Box::new(self.inside(Self::sum)?)))
     }
 
-    /// What stands between a bracket that has been read and the next one that closes.
+    /// Parses the contents of a bracket that was just opened, and the closing bracket.
     fn inside<T>(
         &mut self,
         read: impl Fn(&mut Self) -> Result<T, NoConstraint>,
@@ -190,7 +190,7 @@ impl<'a> Reader<'a> {
         if self.takes(")") { Ok(inner) } else { self.refuse(")") }
     }
 
-    /// The word at the beginning.
+    /// The next word, without consuming it.
     fn word(&self) -> &'a str {
         let is_end = |letter: char| !(is_letter(letter) || letter.is_ascii_digit());
         &self.rest[..self.rest.find(is_end).unwrap_or(self.rest.len())]

@@ -1,4 +1,4 @@
-//! When new trials are proposed, and when the study is over.
+//! Decides when new trials are proposed and when the study ends.
 
 use super::suggestions::{Next, Suggestions};
 use super::{Command, Engine};
@@ -10,12 +10,12 @@ use crate::study::Phase;
 use crate::trial::Trial;
 use crate::value::Config;
 
-/// So many trials are proposed at once; others follow when their records are durable. Thousands
-/// would keep the leader from everything else.
+/// The most trials proposed in one step; more follow when their records are durable. Proposing
+/// thousands at once would block the leader.
 const PROPOSED_MAX: usize = 256;
 
 impl Engine {
-    /// Moves the study on after every event: new trials, new units, pause, end.
+    /// Advances the study after every event: proposes trials, starts units, pauses or ends.
     pub(super) fn advance(&mut self) {
         self.decide_waiting();
         self.review_exclusions();
@@ -42,7 +42,7 @@ impl Engine {
         self.rest();
     }
 
-    /// Ends units whose results would not count any more, or that a pause does not wait for.
+    /// Stops units whose results would no longer count, or that have exceeded the pause deadline.
     fn stop_units(&mut self) {
         let waited = self.pause_ends.is_some_and(|end| end <= self.now);
         if waited || self.running.is_empty() {
@@ -59,7 +59,7 @@ impl Engine {
         self.study.phase == Phase::Running && wanted && !self.is_over()
     }
 
-    /// Whether nothing more is to be done, though there may be trials left.
+    /// Whether a stopping criterion is met, even if trials remain.
     fn is_over(&self) -> bool {
         self.study.is_misread
             || self.is_out_of_time()
@@ -72,7 +72,7 @@ impl Engine {
         seconds.is_some_and(|most| self.study.compute_millis / 1000 >= most)
     }
 
-    /// Whether a trial is as good as was wanted.
+    /// Whether the best trial has reached `budget.target`.
     fn has_reached_target(&self) -> bool {
         let spec = &self.study.creation.spec;
         let best =
@@ -86,7 +86,7 @@ impl Engine {
         self.time_ends().is_some_and(|end| end <= self.now)
     }
 
-    /// When the wall-clock budget is spent, if the study goes on until then.
+    /// When the wall-clock budget runs out, if the study keeps running.
     pub(super) fn time_ends(&self) -> Option<Moment> {
         let seconds = self.study.creation.spec.budget.wall_clock_seconds?;
         let spent = self.study.active_millis_at(self.now);
@@ -94,16 +94,16 @@ impl Engine {
         Some(Moment(self.now.0.saturating_add(left)))
     }
 
-    /// How many trials there will be.
+    /// The expected total number of trials.
     pub(super) fn trials_expected(&self) -> u32 {
         let known = self.study.trials.len() as u64;
         let most = if self.exhausted { known } else { self.study.trials_max().max(known) };
         u32::try_from(most).unwrap_or(u32::MAX)
     }
 
-    /// Whether another trial is to begin. Twice as many as slots keep the slots busy while others
-    /// wait for their partition; the last ones all start, because a remainder that starts late
-    /// would run alone.
+    /// Whether to propose another trial. Twice as many trials as slots keep the slots busy while
+    /// some trials wait for their partition. The last trials all start together, because a
+    /// remainder that starts late would run alone.
     fn wants_trials(&self) -> bool {
         let spec = &self.study.creation.spec;
         let left = self.study.trials_max().saturating_sub(self.study.trials.len() as u64);
@@ -121,7 +121,7 @@ impl Engine {
         }
     }
 
-    /// Begins one trial; false if there is none left, or none yet.
+    /// Proposes one trial. Returns false if the sampler is exhausted or waits for results.
     fn propose(&mut self) -> bool {
         let trial = TrialId(self.study.trials.len() as u32);
         let (config, from) = match self.suggestions.next(&self.study) {
@@ -146,7 +146,7 @@ impl Engine {
         self.record(Record::ConfigEnqueued { config, key });
     }
 
-    /// The study has another budget, and so do its trials.
+    /// Changes the budget of the study and its trials.
     pub(super) fn change_budget(&mut self, budget: Budget, key: Option<Digest>) {
         let spec = &self.study.creation.spec;
         let is_sound = || Spec { budget, ..spec.clone() }.check().is_ok();
@@ -158,7 +158,7 @@ impl Engine {
         self.admit_reopened_trials();
     }
 
-    /// Runs those of these trials again that have failed.
+    /// Reruns those of `trials` that have failed.
     pub(super) fn retry(&mut self, trials: &[TrialId]) {
         let is_final =
             matches!(self.study.phase, Phase::Ended(Conclusion::Cancelled | Conclusion::Misread));
@@ -173,14 +173,14 @@ impl Engine {
     fn admit_reopened_trials(&mut self) {
         (self.exhausted, self.resting) = (false, false);
         self.exclusions.probe_now(None);
-        // Of trials that go on more is to be learned.
+        // Reopened trials will produce new results, so the sampler's history is rebuilt.
         self.suggestions = Suggestions::of(&self.study);
         let active: Vec<TrialId> = self.study.active().map(|trial| trial.id).collect();
         let again = active.into_iter().filter(|trial| self.under_way.since(*trial).is_none());
         again.collect::<Vec<_>>().into_iter().for_each(|trial| self.settle(trial));
     }
 
-    /// Nothing is under way: is it a pause, or the end?
+    /// Called when no unit is running: pauses or ends the study if either is due.
     fn conclude(&mut self) {
         if self.cancelled {
             self.end_all(&End::Cancelled, Conclusion::Cancelled);
@@ -201,7 +201,7 @@ impl Engine {
         }
     }
 
-    /// Ends all trials under way, and the study.
+    /// Ends all active trials, and the study.
     fn end_all(&mut self, end: &End, cause: Conclusion) {
         let active: Vec<TrialId> = self.study.active().map(|trial| trial.id).collect();
         for trial in active {
@@ -217,7 +217,7 @@ impl Engine {
             || self.study.fails_always()
     }
 
-    /// No node can store a checkpoint any more: there is nothing to wait for.
+    /// The cause for a pause if every node's storage is full, so that waiting is pointless.
     fn full_everywhere(&self) -> Option<Pause> {
         let open = self.view.nodes().any(|(_, node)| node.takes_units());
         self.full.said.clone().filter(|_| !open)

@@ -1,6 +1,6 @@
 //! Backup attempts (speculative execution): a unit that takes much longer than others starts again
 //! on a second node. The first result counts, and the other attempt is cancelled. The race also
-//! tells a slow node from an expensive trial.
+//! distinguishes a slow node from an expensive trial.
 
 use super::costs::Kind;
 use super::running::Assignment;
@@ -20,12 +20,12 @@ const DOUBLINGS_MAX: u32 = 10;
 /// How many holders are considered for a backup.
 const HOLDERS_MAX: usize = 64;
 
-/// The units that are watched, and the races that run.
+/// The units that are monitored for straggling, and the running backups.
 #[derive(Debug, Default)]
 pub(super) struct Backups {
     /// When units will be overdue.
     pub(super) due: Deadlines<SlotId>,
-    /// Units that have nothing to be compared with yet.
+    /// Units for which no expected duration is known yet.
     unwatched: BTreeSet<SlotId>,
     overdue: BTreeSet<SlotId>,
     /// For each trial with a backup, the slot of the original.
@@ -34,7 +34,7 @@ pub(super) struct Backups {
 }
 
 impl Backups {
-    /// The unit of a slot is over.
+    /// Stops monitoring a slot whose unit has ended.
     pub(super) fn forget(&mut self, slot: SlotId) {
         self.due.remove(&slot);
         self.unwatched.remove(&slot);
@@ -87,7 +87,7 @@ impl Engine {
         self.running.slots_of(node).into_iter().for_each(|slot| self.watch_unit(slot));
     }
 
-    /// A unit has finished, to which others can be compared.
+    /// Called when a unit has finished, which gives the others a duration to be compared with.
     pub(super) fn watch_unwatched_units(&mut self) {
         self.backups.unwatched.clone().into_iter().for_each(|slot| self.watch_unit(slot));
     }
@@ -107,7 +107,7 @@ impl Engine {
             });
             let idle = holders.filter_map(|node| self.planner.idle_slot(node)).next();
             let Some(slot) = idle.filter(|_| self.can_load(trial)) else { continue };
-            // What was learned since may show that it is not overdue.
+            // Newer measurements may show that it is not overdue.
             self.watch_unit(origin);
             if self.backups.overdue.remove(&origin) {
                 self.backups.origins.insert(trial, origin);
@@ -161,7 +161,7 @@ impl Engine {
         self.running.backup_of(attempt.unit.trial).is_some_and(|it| it.attempt == *attempt)
     }
 
-    /// A backup has a result. If it has won, it takes the original's place; whether it has.
+    /// Handles a backup's result. Returns whether it has won and replaced the original.
     pub(super) fn backup_finished(&mut self, backup: &Try, output: &Output) -> bool {
         let id = backup.unit.trial;
         let (origin, trial) = (self.backups.origins[&id], &self.study.trials[id.0 as usize]);
@@ -190,7 +190,8 @@ impl Engine {
         self.promote_backup(&original.attempt)
     }
 
-    /// A backup's own errors say nothing that the original will not say.
+    /// Ignores a backup's failure unless it is a node fault: the original will report any other
+    /// error itself.
     pub(super) fn backup_failed(&mut self, backup: &Try, failure: Failure) {
         self.take_back(backup.slot);
         if matches!(
@@ -201,7 +202,7 @@ impl Engine {
         }
     }
 
-    /// The backup of an attempt that is gone takes its place; false if there is none.
+    /// Replaces a lost attempt with its backup. Returns false if there is none.
     pub(super) fn promote_backup(&mut self, gone: &Try) -> bool {
         let trial = gone.unit.trial;
         let backup = self.running.backup_of(trial).map(|it| it.attempt);

@@ -1,4 +1,5 @@
-//! An engine among others: what they leave to it, and what it tells about its needs.
+//! The engine's interface to the coordinator: the limits that it gets in a shared cluster, and its
+//! demand for slots and checkpoint copies.
 
 use super::{Engine, Try};
 use crate::ids::{Digest, Moment, NodeId, SlotId, TrialId};
@@ -7,41 +8,41 @@ use crate::study::{Phase, Study};
 use crate::trial::Checkpoint;
 use std::collections::BTreeSet;
 
-/// What other studies leave to this one.
+/// The limits on a study that shares the cluster with others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// So many units may run at once.
+    /// The maximum number of concurrent units.
     pub units_max: usize,
-    /// Whether slots that are left idle now are taken by others.
+    /// Whether other studies would take any slot that this one leaves idle.
     pub contended: bool,
-    /// Whether a unit may start that may take its node down.
+    /// Whether a suspect unit, one that may crash its node, is allowed to start.
     pub suspects: bool,
 }
 
 impl Default for Bounds {
-    /// Everything.
+    /// No limits.
     fn default() -> Self {
         Self { units_max: usize::MAX, contended: false, suspects: true }
     }
 }
 
-/// A checkpoint that should lie on two nodes.
+/// A checkpoint that should be replicated to a second node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StateToCopy {
-    /// The checkpoint.
+    /// The checkpoint's digest.
     pub state: Digest,
-    /// Where it is needed next, if that is known.
+    /// The node that needs it next, if known.
     pub home: Option<NodeId>,
     /// Whether the copy must survive a loss of power.
     pub durable: bool,
-    /// It is not worth a copy of its own: only the next hop moves it.
+    /// It needs no replica of its own: it is only copied for the next hop.
     pub only_hops: bool,
 }
 
 /// From this size on, checkpoints within an epoch get no safety copy unless much work is at stake.
 pub const LARGE_STATE_BYTES: u64 = 4 << 20;
 
-/// How much training a trial with large checkpoints may have on one node alone, in milliseconds.
+/// How much unreplicated training a trial with large checkpoints may risk, in milliseconds.
 const AT_STAKE_MILLIS: f64 = 600_000.0;
 
 impl StateToCopy {
@@ -52,8 +53,8 @@ impl StateToCopy {
 }
 
 impl Engine {
-    /// So many nodes hold the study's data: more than may have joined yet. They tell what they have
-    /// when they join, so what nobody tells of is not there.
+    /// Sets how many nodes hold the study's data, including those that have not joined yet. Nodes
+    /// report their checkpoints on joining, so an unreported checkpoint is treated as absent.
     pub fn expect_nodes(&mut self, nodes: usize) {
         self.checkpoints.expected = Some(nodes);
     }
@@ -63,12 +64,12 @@ impl Engine {
         self.checkpoints.archive = Some(node);
     }
 
-    /// Sets the bounds for what follows.
+    /// Sets the bounds for later decisions.
     pub fn set_bounds(&mut self, bounds: Bounds) {
         self.bounds = bounds;
     }
 
-    /// A slot begins or ends a unit of another study.
+    /// Notes that a unit of another study has taken or freed a slot.
     pub fn slot_taken(&mut self, slot: SlotId, taken: bool, now: Moment) {
         self.now = self.now.max(now);
         if taken {
@@ -80,25 +81,25 @@ impl Engine {
         }
     }
 
-    /// The slots that have begun or ended a unit of this study since this was last asked.
+    /// The slots that have started or finished a unit of this study since the last call.
     pub fn take_changed_slots(&mut self) -> BTreeSet<SlotId> {
         self.running.take_changed()
     }
 
-    /// Starts what can be started within the bounds.
+    /// Starts as many units as the bounds allow.
     pub fn reconsider(&mut self, now: Moment) {
         self.now = self.now.max(now);
         self.advance();
         self.flush();
     }
 
-    /// Whether a unit runs that may take its node down.
+    /// Whether a suspect unit, one that may crash its node, is running.
     pub fn runs_suspect(&self) -> bool {
         self.running.has_suspect()
     }
 
-    /// How many units run or could start if there were slots enough: trials under way, and those
-    /// that would be proposed.
+    /// How many units could run with unlimited slots: the active trials, plus those still to be
+    /// proposed.
     pub fn demand(&self) -> usize {
         if self.study.phase != Phase::Running || self.cancelled || self.pausing.is_some() {
             return self.running.len();
@@ -108,7 +109,7 @@ impl Engine {
         self.under_way.len().saturating_add(proposable)
     }
 
-    /// The checkpoints that trials may go on from and the best one, each with the node that will
+    /// The checkpoints that trials may resume from, and the best one, each with the node that will
     /// need it.
     pub fn states_to_copy(&self) -> Vec<StateToCopy> {
         let trials = self.under_way.trials().flat_map(|trial| self.states_of(trial));
@@ -116,15 +117,15 @@ impl Engine {
         trials.chain(top).chain(self.best_state()).collect()
     }
 
-    /// The same of those trials that have changed since this was last asked, and the best one. What
-    /// nodes that come and go change is not told here.
+    /// Like [`Self::states_to_copy`], but only for the trials that have changed since the last
+    /// call, and the best checkpoint. Does not cover changes caused by nodes joining or leaving.
     pub fn changed_states_to_copy(&mut self) -> Vec<StateToCopy> {
         let changed = self.checkpoints.take_changed();
         let best = self.best_state().filter(|best| self.checkpoints.is_news(best.state));
         changed.into_iter().flat_map(|trial| self.states_of(trial)).chain(best).collect()
     }
 
-    /// A copy of this checkpoint could not be made: it is told of again.
+    /// Notes that copying this checkpoint failed, so that it is listed again.
     pub fn copy_failed(&mut self, state: &Digest) {
         self.checkpoints.state_changed(state);
     }
@@ -162,7 +163,8 @@ impl Engine {
                 && !self.closes_epoch(checkpoint)
                 && !checkpoint.visited.is_multiple_of(interval),
         };
-        // Of the others those that close an epoch, and what is kept for lying twice.
+        // Of the older checkpoints: those that close an epoch, and those kept because they are
+        // replicated.
         let needed: Vec<Digest> = trial.needed().map(|c| c.state).collect();
         let kept = self.checkpoints.kept_for(id);
         let lasting = older.iter().filter(|c| {
@@ -170,7 +172,7 @@ impl Engine {
         });
         let pinned = trial.pinned.iter().filter(|c| !trial.checkpoints.contains(c));
         let lasting = lasting.chain(pinned).map(|checkpoint| to_copy(checkpoint, None));
-        // Where the next unit runs, or will run as far as that can be told.
+        // Where the next unit runs, or is predicted to run.
         let runs_on = self.running.slot_of(id).map(|slot| slot.node);
         let home = runs_on.or_else(|| self.planner.home(id));
         std::iter::once(to_copy(newest, home)).chain(lasting).collect()
@@ -186,7 +188,7 @@ impl Engine {
         self.checkpoints.copies.get(state).is_some_and(|nodes| nodes.contains(&node))
     }
 
-    /// For how many milliseconds this try may make no progress before it counts as hung.
+    /// How long this attempt may make no progress before it counts as hung, in milliseconds.
     pub fn patience_millis(&self, attempt: &Try) -> u64 {
         let most = u64::from(self.study.creation.spec.budget.stall_seconds) * 1000;
         if let Some(program) = &self.study.creation.spec.program {
@@ -197,9 +199,10 @@ impl Engine {
         self.costs.patience(attempt.unit.trial, attempt.slot.node).map_or(most, |it| it.min(most))
     }
 
-    /// Whether the study stands still, with everything about it durable.
+    /// Whether the study is paused or has ended, and all its records are durable.
     pub fn is_at_rest(&self) -> bool {
-        // A paused study rests already when it is cancelled, with its releases still to come.
+        // A paused study is already at rest when it is cancelled, but its releases are still
+        // pending.
         self.resting && self.records.are_all_durable()
     }
 
@@ -207,13 +210,13 @@ impl Engine {
         checkpoint.visited >= self.study.partitions()
     }
 
-    /// The checkpoints that roll-backs have left since this was last asked. They may be made again;
-    /// if not, nobody needs them.
+    /// The checkpoints that rollbacks have abandoned since the last call. They may be recomputed;
+    /// otherwise they are garbage.
     pub fn take_abandoned_states(&mut self) -> Vec<Digest> {
         self.checkpoints.take_abandoned()
     }
 
-    /// The study, when the engine is no longer needed.
+    /// Consumes the engine and returns its study.
     pub fn into_study(self) -> Study {
         self.study
     }

@@ -1,4 +1,5 @@
-//! The checkpoints of the study: which must be kept, who has them, which may go.
+//! Tracks the study's checkpoints: which must be kept, which nodes have them, and which can be
+//! released.
 
 use super::retention::Retention;
 use crate::ids::{Digest, NodeId, Seq, TrialId};
@@ -7,23 +8,23 @@ use crate::study::Study;
 use crate::trial::Checkpoint;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What the engine knows of checkpoints.
+/// The engine's checkpoint bookkeeping.
 #[derive(Debug)]
 pub(super) struct Checkpoints {
-    /// Nodes known to have one.
+    /// The nodes known to have each checkpoint.
     pub(super) copies: BTreeMap<Digest, BTreeSet<NodeId>>,
     retention: Retention,
     /// Checkpoints to release once the record is durable.
     releases: VecDeque<(Seq, Digest)>,
-    /// What roll-backs have left: nobody was told to remove it.
+    /// Checkpoints abandoned by rollbacks, for which no release was issued.
     abandoned: Vec<Digest>,
-    /// Trials whose checkpoints may be wanted elsewhere than when somebody last asked.
+    /// Trials whose checkpoints may need new copies since the coordinator last polled.
     changed: BTreeSet<TrialId>,
-    /// The best state, if somebody was told of it.
+    /// The best checkpoint, if it has been reported to the coordinator.
     told_best: Option<Digest>,
-    /// How many nodes there should be, if that is known.
+    /// The expected number of nodes, if known.
     pub(super) expected: Option<usize>,
-    /// The node that outlasts all others, if there is one.
+    /// The archive node, if there is one.
     pub(super) archive: Option<NodeId>,
 }
 
@@ -41,7 +42,7 @@ impl Checkpoints {
         }
     }
 
-    /// Something has changed about a trial, or about where it runs.
+    /// Notes a change of a trial or of its placement.
     pub(super) fn changed(&mut self, trial: TrialId) {
         self.changed.insert(trial);
     }
@@ -50,18 +51,18 @@ impl Checkpoints {
         std::mem::take(&mut self.changed)
     }
 
-    /// Something has changed about where a checkpoint is.
+    /// Notes a change in the locations of a checkpoint.
     pub(super) fn state_changed(&mut self, state: &Digest) {
         self.changed.extend(self.retention.owners(state));
         self.told_best.take_if(|best| best == state);
     }
 
-    /// Whether somebody has to be told of the best state.
+    /// Marks the best checkpoint as reported. Returns whether it is new.
     pub(super) fn is_news(&mut self, best: Digest) -> bool {
         self.told_best.replace(best) != Some(best)
     }
 
-    /// A node has a copy; whether anybody needs it.
+    /// Notes a copy on a node if the checkpoint is needed, and returns whether it is.
     pub(super) fn stored(&mut self, node: NodeId, state: Digest) -> bool {
         let kept = self.retention.keeps(&state);
         if kept {
@@ -70,7 +71,7 @@ impl Checkpoints {
         kept
     }
 
-    /// A node has made a state that is about to be committed.
+    /// Notes a copy on a node, also of a checkpoint that is about to be committed.
     pub(super) fn made(&mut self, node: NodeId, state: Digest) {
         self.copies.entry(state).or_default().insert(node);
     }
@@ -81,29 +82,29 @@ impl Checkpoints {
         });
     }
 
-    /// Takes in that the record `seq` has changed `trial`.
+    /// Updates retention after the record `seq` has changed `trial`.
     pub(super) fn update(&mut self, study: &Study, trial: TrialId, seq: Seq, view: &View) {
         let released = self.let_go(study, trial, view);
         self.releases.extend(released.into_iter().map(|state| (seq, state)));
     }
 
-    /// From now on nothing is kept that only a larger budget would need; what trials that have ended
-    /// left goes as soon as the record `seq` is durable.
+    /// Stops keeping checkpoints that only a larger budget would need. Those of ended trials are
+    /// released once the record `seq` is durable.
     pub(super) fn make_room(&mut self, study: &Study, seq: Seq, view: &View) {
         self.retention.make_room();
         let ended = study.trials.iter().filter(|trial| trial.end.is_some());
         ended.for_each(|trial| self.update(study, trial.id, seq, view));
     }
 
-    /// The same for a roll-back. What it leaves is about to be made again, bit by bit: a release
-    /// could meet the new copy.
+    /// Updates retention after a rollback. The abandoned checkpoints are about to be recomputed bit
+    /// for bit, so they are not released: a release could delete the new copy.
     pub(super) fn roll_back(&mut self, study: &Study, trial: TrialId, view: &View) {
         let abandoned = self.let_go(study, trial, view);
         self.abandoned.extend(abandoned);
     }
 
     fn let_go(&mut self, study: &Study, trial: TrialId, view: &View) -> Vec<Digest> {
-        // On how many nodes a checkpoint is safe.
+        // The number of copies that makes a checkpoint safe.
         let safe = view.len().max(self.expected.unwrap_or(1)).clamp(1, 2);
         let (copies, archive) = (&self.copies, self.archive);
         let is_safe = |checkpoint: &Checkpoint| {
@@ -115,12 +116,12 @@ impl Checkpoints {
         self.retention.update(study, trial, is_safe)
     }
 
-    /// What roll-backs have left since somebody asked.
+    /// The checkpoints abandoned by rollbacks since the last call.
     pub(super) fn take_abandoned(&mut self) -> Vec<Digest> {
         std::mem::take(&mut self.abandoned)
     }
 
-    /// The next checkpoint that may go, now that so much is durable.
+    /// The next checkpoint whose release is durable.
     pub(super) fn pop_released(&mut self, is_durable: impl Fn(Seq) -> bool) -> Option<Digest> {
         while self.releases.front().is_some_and(|(seq, _)| is_durable(*seq)) {
             let (_, state) = self.releases.pop_front()?;
@@ -132,7 +133,7 @@ impl Checkpoints {
         None
     }
 
-    /// Whether trials may go on from it, or it is the best.
+    /// Whether a trial may resume from it, or it is the best.
     pub(super) fn is_kept(&self, state: &Digest) -> bool {
         self.retention.keeps(state)
     }
@@ -142,12 +143,12 @@ impl Checkpoints {
         self.retention.kept_for(trial)
     }
 
-    /// Whether it must stay where it is.
+    /// Whether it is kept, or its release is not durable yet.
     pub(super) fn is_needed(&self, state: &Digest) -> bool {
         self.is_kept(state) || self.releases.iter().any(|(_, pending)| pending == state)
     }
 
-    /// All that must stay where they are.
+    /// All checkpoints that must not be deleted yet.
     pub(super) fn needed(&self) -> impl Iterator<Item = Digest> {
         self.retention.all().chain(self.releases.iter().map(|(_, state)| *state))
     }
@@ -162,8 +163,7 @@ impl Checkpoints {
         self.copies.get(state).is_some_and(|nodes| !nodes.is_empty())
     }
 
-    /// A living node that has a checkpoint which is needed: the one that made it, else one with a
-    /// copy.
+    /// A live node that has a needed checkpoint: its producer if possible, else a node with a copy.
     pub(super) fn locate(&self, checkpoint: &Checkpoint, view: &View) -> Option<NodeId> {
         let copies = self.copies.get(&checkpoint.state).into_iter().flatten().copied();
         let mut nodes = std::iter::once(checkpoint.node).chain(copies);

@@ -1,4 +1,4 @@
-//! What the engine wants done, in the imperative.
+//! The engine's outputs.
 
 use super::event::Try;
 use crate::ids::{Digest, NodeId, Seq};
@@ -8,41 +8,41 @@ use crate::value::Config;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-/// An output of the engine; carried out in order.
+/// An output of the engine. Commands must be executed in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Command {
-    /// Append these to the journal, then tell [`super::Event::Appended`].
+    /// Append these to the journal, then deliver [`super::Event::Appended`].
     Append {
-        /// The place of the first one.
+        /// The sequence number of the first entry.
         first: Seq,
         /// The records, in order; durable together or not at all.
         entries: Vec<Entry>,
     },
     /// Start a unit.
     StartUnit(Start),
-    /// End this unit between two batches: its result would not count any more. Of a finished unit,
-    /// end the process that it has left in its slot.
+    /// Stop this unit between two batches: its result would no longer count. If the unit has
+    /// finished, stop the process that it has left in its slot.
     StopUnit(Try),
-    /// Nobody needs this checkpoint any more.
+    /// This checkpoint is no longer needed.
     ReleaseState(Digest),
-    /// The study has ended or is paused, its journal is durable, and no unit is under way.
+    /// The study has ended or is paused, its journal is durable, and no unit is running.
     Rest,
 }
 
-/// The order to start a unit.
+/// The command to start a unit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Start {
-    /// What, where, under which fence, from which state.
+    /// The unit, its slot, its fence and its input checkpoint.
     #[n(0)]
     pub attempt: Try,
-    /// A living node that has the state it starts from; `None` for the untrained state.
+    /// A live node that has the input checkpoint; `None` for an untrained model.
     #[n(1)]
     pub source: Option<NodeId>,
     /// The trial's configuration.
     #[n(2)]
     pub config: Config,
-    /// Whether the state it makes closes the epoch: such a checkpoint must survive a power loss,
-    /// the others can be made again from it.
+    /// Whether its output closes the epoch. Such a checkpoint must survive a power loss; the others
+    /// can be recomputed from it.
     #[n(3)]
     pub closes_epoch: bool,
     /// The current `budget.epochs`, for users' programs.

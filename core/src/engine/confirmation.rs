@@ -1,5 +1,5 @@
-//! An error may be the node's, such as a missing package. Before it is charged to the trial, the
-//! unit runs on another node.
+//! An error may be the node's fault, such as a missing package. Before it is charged to the trial,
+//! the unit is retried on another node.
 
 use super::Engine;
 use crate::deadlines::Deadlines;
@@ -51,7 +51,7 @@ impl Engine {
         })
     }
 
-    /// Whether an error that was just recorded is the trial's own.
+    /// Whether an error that was just recorded is the trial's fault rather than the node's.
     pub(super) fn confirm(&mut self, trial: TrialId) -> bool {
         let Some((unit, failed)) = self.errors_of(trial) else { return true };
         let health = &self.study.health;
@@ -89,7 +89,7 @@ impl Engine {
             let idle =
                 |engine: &Self| nodes.iter().find_map(|node| engine.planner.idle_slot(*node));
             if idle(self).is_none() || self.slots_held() >= self.bounds.units_max {
-                // With no slots to give, the engine is only being told an event.
+                // With a bound of zero, the coordinator is only delivering an event.
                 if self.bounds.units_max == 0 || !self.park_for(id, |node| nodes.contains(&node)) {
                     continue;
                 }

@@ -1,35 +1,35 @@
-//! How long units take: a cost for each trial and a slowness for each node. A node is only called slow
-//! on the evidence of the same trial running elsewhere. Guides placement; no result depends on it.
+//! Estimates unit durations: a cost for each trial and a slowdown factor for each node. A node
+//! counts as slow only if the same trial has run faster elsewhere. Guides placement; no result
+//! depends on it.
 
 use super::Try;
 use crate::ids::{NodeId, SlotId, TrialId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Weight of a new observation in the running average.
+/// The weight of a new observation in the exponential moving average.
 const WEIGHT: f64 = 0.25;
 
 /// A node's slowness is the median over its last trials, once there are enough of them.
 const RATIOS_MIN: usize = 3;
 const RATIOS_MAX: usize = 7;
 
-/// Durations that differ by less than this, in milliseconds, differ by noise.
+/// Differences below this are noise, in milliseconds.
 const NOISE_MILLIS: f64 = 20.0;
 
-/// From this slowness on a node counts as slow.
+/// The slowdown factor from which a node counts as slow.
 const SLOW: f64 = 2.0;
 
-/// How many nodes are remembered of a trial, and how many units of a kind.
+/// How many nodes are remembered for each trial, and how many durations for each kind of unit.
 const NODES_MAX: usize = 8;
 const RECENT_MAX: usize = 16;
 
-/// A unit whose next batch takes so many times as long as whole units of its trial took is not
-/// slow, but hangs.
+/// A unit counts as hung if one batch takes this many times as long as a whole unit of its trial.
 const PATIENCE: f64 = 20.0;
 
-/// But not before so many milliseconds: a machine may be busy with something else.
+/// The minimum stall timeout: a machine may be busy with something else.
 const PATIENCE_MILLIS_MIN: u64 = 10_000;
 
-/// What is assumed before anything was observed.
+/// The assumed duration before any observation.
 const UNKNOWN_MILLIS: f64 = 1000.0;
 
 /// Units whose durations can be compared.
@@ -50,7 +50,7 @@ struct Visit {
     millis: f64,
 }
 
-/// What is known of the durations of units.
+/// Estimates of unit durations.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Costs {
     trials: BTreeMap<TrialId, f64>,
@@ -110,8 +110,8 @@ impl Costs {
         }
     }
 
-    /// The same work took `there` milliseconds on `node`, and `here` on another. A unit on `node`
-    /// takes `unit`. This replaces what was known of the node.
+    /// Replaces the speed estimate of `node` with the result of a race: the same work took `there`
+    /// milliseconds on it and `here` on another node. `unit` is the duration of a unit on `node`.
     pub(super) fn observe_race(&mut self, node: NodeId, there: f64, here: f64, unit: f64) {
         self.ratios.insert(node, [(None, ratio(there, here)); RATIOS_MIN].into());
         self.update(node, unit);
@@ -185,12 +185,12 @@ impl Costs {
         self.trials.get(&trial).copied().or(self.overall).unwrap_or(UNKNOWN_MILLIS)
     }
 
-    /// Expected milliseconds of a unit of which nothing is known.
+    /// Expected milliseconds of a unit of an unknown trial.
     pub(super) fn any(&self) -> f64 {
         self.overall.unwrap_or(UNKNOWN_MILLIS)
     }
 
-    /// Whether any unit has ended.
+    /// Whether any training unit has finished.
     pub(super) fn are_known(&self) -> bool {
         self.overall.is_some()
     }
@@ -205,14 +205,14 @@ impl Costs {
         self.of(trial) * self.slowness_of(node)
     }
 
-    /// For how many milliseconds a unit of `trial` may make no progress on `node` before it counts
-    /// as hung; `None` if it has done none yet.
+    /// How long a unit of `trial` may make no progress on `node` before it counts as hung, in
+    /// milliseconds. `None` before the trial's first unit has finished.
     pub(super) fn patience(&self, trial: TrialId, node: NodeId) -> Option<u64> {
         let known = self.trials.contains_key(&trial);
         known.then(|| ((PATIENCE * self.on(trial, node)) as u64).max(PATIENCE_MILLIS_MIN))
     }
 
-    /// A trial that has ended needs no memory.
+    /// Discards the estimates of a trial that has ended.
     pub(super) fn forget(&mut self, trial: TrialId) {
         self.trials.remove(&trial);
         self.visits.remove(&trial);

@@ -1,5 +1,6 @@
-//! The nodes that were lost lately, and what they ran: what a lost unit is compared with. Where nodes
-//! die often leaders do too, so a new one begins with what the study's records tell.
+//! Recent node failures and the trials that were running, as evidence for whether a lost unit
+//! caused its node's crash. Where nodes fail often leaders do too, so a new leader starts from the
+//! study's records.
 
 use super::{Engine, Try};
 use crate::ids::{Moment, NodeId, TrialId};
@@ -8,30 +9,30 @@ use crate::study::{Loss, Study};
 use crate::trouble::Others;
 use std::collections::VecDeque;
 
-/// It is looked back for at least this time, in milliseconds, and for twice as long as the unit
-/// takes.
+/// The minimum lookback window, in milliseconds. The window is also at least twice the unit's
+/// duration.
 const BACK_MILLIS_MIN: u64 = 30_000;
 
-/// So many deaths are remembered.
+/// How many node failures are remembered.
 const DEATHS_MAX: usize = 64;
 
-/// The end of a life of a node.
+/// The end of an incarnation of a node.
 #[derive(Debug)]
 struct Death {
     at: Moment,
     node: NodeId,
-    /// The trials of which it ran a unit.
+    /// The trials that had a unit running on it.
     trials: Vec<TrialId>,
     /// One of them may have been the cause: its unit had failed before.
     suspect: bool,
 }
 
-/// The deaths of nodes, the oldest first.
+/// Recent node failures, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Deaths(VecDeque<Death>);
 
 impl Deaths {
-    /// What the records tell of the time before this leader.
+    /// Rebuilds the failures before this term from the study's records.
     pub(super) fn of(study: &Study) -> Self {
         let mut deaths = Self::default();
         for Loss { at, node, trial, suspect } in study.losses().copied() {
@@ -53,14 +54,13 @@ impl Deaths {
         self.0.push_back(death);
     }
 
-    /// How many nodes were lost since a moment for which a trial can be no reason, nor another one
-    /// that is suspected.
+    /// How many nodes have failed since `since` that ran neither `trial` nor any suspect trial.
     fn without(&self, trial: TrialId, since: Moment) -> u32 {
         let lately = self.0.iter().filter(|death| death.at >= since);
         lately.filter(|death| !death.suspect && !death.trials.contains(&trial)).count() as u32
     }
 
-    /// Whether other trials were lost with this one just now.
+    /// Whether other trials were lost in the same failure as this one.
     fn had_company(&self, trial: TrialId, node: NodeId, now: Moment) -> bool {
         let last = self.0.back().filter(|death| (death.at, death.node) == (now, node));
         last.is_some_and(|death| death.trials.len() > 1 && death.trials.contains(&trial))
@@ -68,7 +68,7 @@ impl Deaths {
 }
 
 impl Engine {
-    /// A life of a node is over; what it ran is not taken back yet.
+    /// Notes that an incarnation of a node has ended. Call it before its units are reclaimed.
     pub(super) fn note_death(&mut self, node: NodeId) {
         let slots = self.running.slots_of(node).into_iter();
         let ran: Vec<_> = slots.filter_map(|slot| self.running.get(slot)).collect();
@@ -77,7 +77,7 @@ impl Engine {
         self.deaths.add(Death { at: self.now, node, trials, suspect });
     }
 
-    /// What became of the others while this try was lost.
+    /// How other nodes fared while this attempt was lost.
     pub(super) fn others_of(&self, attempt: &Try) -> Others {
         let (trial, node) = (attempt.unit.trial, attempt.slot.node);
         let unit_millis = self.costs.on(trial, node) as u64;
@@ -87,7 +87,7 @@ impl Engine {
             .view
             .nodes()
             .filter(|(id, other)| *id != node && other.standing != Standing::Suspected);
-        // A unit that was lost beside it may just as well have been the cause.
+        // Another unit that was lost on the same node is an equally likely cause.
         let beside = u32::from(self.deaths.had_company(trial, node, self.now));
         Others { stayed: there.count() as u32 + beside, lost: lost + beside }
     }

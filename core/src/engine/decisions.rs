@@ -1,5 +1,5 @@
-//! Whether the decisions of a journal follow from its results: everything that a study decided is
-//! decided again, each time from what was known then.
+//! Verifies a journal by replay: recomputes every decision from the results that were known at the
+//! time, and compares it with the recorded one.
 
 use super::suggestions::{Next, Suggestions};
 use crate::ids::TrialId;
@@ -9,28 +9,27 @@ use crate::study::Study;
 use crate::value::Config;
 use thiserror::Error;
 
-/// A decision that does not follow from what was known.
+/// A recorded decision that differs from the recomputed one.
 #[derive(Debug, Clone, PartialEq, Error)]
 pub enum Deviation {
-    /// The journal is none.
+    /// The journal is inconsistent at this index.
     #[error("record {0} is inconsistent with the records before it")]
     Record(usize),
-    /// Another trial would have come next.
+    /// The sampler proposes a different trial.
     #[error("{trial} was {found:?}, expected {expected}")]
     Proposal {
-        /// Which trial.
         trial: TrialId,
-        /// Its configuration.
+        /// The recorded configuration.
         found: Config,
         /// What the sampler proposes.
         expected: String,
     },
-    /// The policy says something else.
+    /// The policy decides differently.
     #[error("{what}, expected {expected}")]
     Policy {
-        /// What was decided.
+        /// The recorded decision.
         what: String,
-        /// What the policy says.
+        /// The recomputed decision.
         expected: String,
     },
 }
@@ -43,10 +42,10 @@ pub fn first_config(study: &Study) -> Option<Config> {
     }
 }
 
-/// Decides everything again; how many decisions there were.
+/// Recomputes all decisions and returns their number.
 ///
 /// # Errors
-/// The first that was another one.
+/// The first decision that differs.
 pub fn check_decisions(journal: &[Entry]) -> Result<usize, Deviation> {
     let first = journal.first().map(|entry| &entry.record);
     let Some(Record::StudyCreated(creation)) = first else { return Err(Deviation::Record(0)) };
@@ -78,7 +77,7 @@ pub fn check_decisions(journal: &[Entry]) -> Result<usize, Deviation> {
             }
             Record::EpochDecided { trial: id, epoch, decision } => {
                 let about = study.trial(*id).ok_or(Deviation::Record(at))?;
-                // What is decided again after a roll-back is not asked again.
+                // The policy is not consulted again for an epoch that is repeated after a rollback.
                 if *epoch > about.decided {
                     decisions += 1;
                     let known = study.trials.len();

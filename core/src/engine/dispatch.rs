@@ -1,5 +1,5 @@
-//! From ready trials and idle slots to units: tells the planner what it must know, and carries out
-//! what it says.
+//! Turns ready trials and idle slots into units: keeps the planner up to date and executes its
+//! assignments.
 
 use super::costs::Kind;
 use super::losses::STALL_MILLIS_MAX;
@@ -11,7 +11,7 @@ use crate::trial::Trial;
 use crate::unit::{Step, Unit};
 
 impl Engine {
-    /// Asks or tells the planner something.
+    /// Calls the planner with the current situation.
     pub(super) fn with_planner<T>(
         &mut self,
         act: impl FnOnce(&mut Planner, &Situation<'_>) -> T,
@@ -21,21 +21,21 @@ impl Engine {
             slowness: self.costs.slowness(),
             now: self.now,
             contended: self.bounds.contended,
-            // Of trials that may take their nodes down one runs at a time: several could end a
-            // majority of the voters at once, again and again.
+            // Only one suspect trial runs at a time: several could repeatedly crash a majority of
+            // the voters at once.
             deferred_too: self.bounds.suspects && !self.running.has_suspect(),
         };
         act(&mut self.planner, &situation)
     }
 
-    /// Something about a node changes.
+    /// Applies a change to a node in the view, and notifies the planner.
     pub(super) fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut View)) {
         change(&mut self.view);
         let now = self.now;
         self.with_planner(|planner, situation| planner.node_changed(node, now, situation));
     }
 
-    /// Trials get in line whose records are durable by now.
+    /// Queues the trials whose records have become durable.
     pub(super) fn line_up_all(&mut self) {
         while let Some(trial) = self.under_way.pop_ready(|seq| self.records.is_durable(seq)) {
             if self.running.slot_of(trial).is_none() {
@@ -44,7 +44,7 @@ impl Engine {
         }
     }
 
-    /// A trial gets in line, or waits for a node that has its checkpoint.
+    /// Queues a trial for a slot, or makes it wait for a node that has its checkpoint.
     pub(super) fn line_up(&mut self, id: TrialId) {
         let Some(trial) = self.study.trial(id) else { return };
         self.checkpoints.changed(id);
@@ -78,7 +78,7 @@ impl Engine {
         self.planner.add(candidate);
     }
 
-    /// A trial no longer waits for a slot.
+    /// Removes a trial from the queue for slots.
     pub(super) fn leave_line(&mut self, trial: TrialId) {
         self.planner.remove(trial);
         self.confirmations.ready.remove(&trial);
@@ -103,7 +103,7 @@ impl Engine {
         self.study.trial(trial).is_some_and(|trial| trial.failures() > 1)
     }
 
-    /// Starts what can be started within the bounds.
+    /// Starts as many units as the bounds allow.
     pub(super) fn dispatch(&mut self) {
         self.release_loaded_slots();
         self.continue_residents();
@@ -113,7 +113,7 @@ impl Engine {
         self.start_confirmations();
         let keeps_slots = self.study.creation.spec.workload().keeps_slots();
         // A hopping unit is a small part of its trial, which falls behind while it waits. A program's
-        // backup may repeat the whole trial, so it only gets a slot that nothing else wants.
+        // backup may repeat the whole trial, so it only gets a slot that is otherwise idle.
         if !keeps_slots {
             self.start_backups();
         }
@@ -131,7 +131,7 @@ impl Engine {
         }
     }
 
-    /// Starts a unit for which no process waits.
+    /// Starts a unit that has no resident process.
     pub(super) fn start(&mut self, planned: hop::Assignment) {
         self.launch(planned, Kind::Cold);
     }

@@ -1,5 +1,5 @@
-//! The space and the history that a proposal in a dynamic space rests on. Both come from the named
-//! results alone, so they are the same on any number of slots.
+//! Infers the search space and history for a proposal in a dynamic (define-by-run) space. Both
+//! depend only on the results within the lag, so they are the same on any number of slots.
 
 use crate::ids::Epoch;
 use crate::record::End;
@@ -10,7 +10,7 @@ use crate::trial::Trial;
 use crate::value::Config;
 use std::collections::BTreeMap;
 
-/// What the trials so far show.
+/// The space and history inferred from the trials so far.
 pub(super) struct Inferred {
     pub(super) space: Space,
     pub(super) history: History,
@@ -18,7 +18,7 @@ pub(super) struct Inferred {
     pub(super) is_static: bool,
 }
 
-/// `known` has, for each of the first trials, up to which epoch it counts and what came of it.
+/// `known` gives, for each of the first trials, the last epoch that counts and the outcome.
 pub(super) fn inferred(study: &Study, known: &[(Epoch, Outcome)]) -> Inferred {
     let spec = &study.creation.spec;
     let (mut space, mut configs, mut whole) = (Space::default(), Vec::new(), Vec::new());

@@ -1,4 +1,4 @@
-//! What the world tells the engine, in the past tense.
+//! The engine's inputs.
 
 use crate::ids::{Digest, Fence, NodeId, Seq, SlotId, TrialId};
 use crate::membership::Offer;
@@ -8,19 +8,17 @@ use crate::value::Config;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-/// One try of a unit, as a trainer reports it.
+/// One attempt at a unit, as a trainer reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Try {
-    /// Where it runs or ran.
     #[n(0)]
     pub slot: SlotId,
-    /// Which unit.
     #[n(1)]
     pub unit: Unit,
     /// The fence of its assignment.
     #[n(2)]
     pub fence: Fence,
-    /// The state it started from; `None` for the untrained state.
+    /// The input checkpoint; `None` for an untrained model.
     #[n(3)]
     pub input: Option<Digest>,
 }
@@ -28,16 +26,15 @@ pub struct Try {
 /// An input of the engine. Any event may come late, twice or out of order.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Event {
-    /// A node came, or says anew what it offers.
+    /// A node has joined, or has updated its offer.
     #[n(0)]
     NodeJoined {
-        /// The node.
         #[n(0)]
         node: NodeId,
-        /// Which of its lives.
+        /// Its incarnation number.
         #[n(1)]
         boot: u64,
-        /// What it brings.
+        /// Its slots and data.
         #[n(2)]
         offer: Offer,
     },
@@ -47,63 +44,61 @@ pub enum Event {
     /// A suspected node's heartbeats are back.
     #[n(2)]
     NodeTrusted(#[n(0)] NodeId),
-    /// A node wants to leave when its units are done.
+    /// A node will leave when its units have finished.
     #[n(3)]
     NodeDraining(#[n(0)] NodeId),
-    /// A life of a node is over, and with it all it ran.
+    /// This incarnation of the node has ended; its running units are lost.
     #[n(4)]
     NodeLeft {
-        /// The node.
         #[n(0)]
         node: NodeId,
-        /// Which of its lives.
+        /// Its incarnation number.
         #[n(1)]
         boot: u64,
     },
-    /// A trainer died; what it ran is lost, its successor is idle.
+    /// A trainer died. Its unit is lost, and its replacement is idle.
     #[n(5)]
     SlotLost(#[n(0)] SlotId),
     /// A node holds a verified copy of a checkpoint.
     #[n(6)]
     StateStored {
-        /// The node.
         #[n(0)]
         node: NodeId,
-        /// The checkpoint.
+        /// The checkpoint's digest.
         #[n(1)]
         state: Digest,
     },
-    /// A trainer runs this: told every few seconds, and to every new leader.
+    /// A trainer is running this attempt. Sent every few seconds, and to every new leader.
     #[n(7)]
     UnitRunning(#[n(0)] Try),
-    /// A unit is done.
+    /// A unit has finished.
     #[n(8)]
     UnitFinished(#[n(0)] Try, #[n(1)] Output),
-    /// A unit is not done.
+    /// A unit has failed.
     #[n(9)]
     UnitFailed(#[n(0)] Try, #[n(1)] Failure),
     /// The journal is durable up to and including this record.
     #[n(10)]
     Appended(#[n(0)] Seq),
-    /// Somebody wants the study to stand still.
+    /// A user has requested a pause.
     #[n(11)]
     PauseRequested,
-    /// Somebody wants the study to go on.
+    /// A user has requested that the study resume.
     #[n(12)]
     ResumeRequested,
-    /// Somebody wants the study to end as soon as its units under way are done.
+    /// A user has requested that the study end once its running units have stopped.
     #[n(13)]
     CancelRequested,
-    /// Somebody wants a configuration to be tried next.
+    /// A user has enqueued a configuration to be tried next.
     #[n(14)]
     ConfigWanted(#[n(0)] Config),
-    /// Somebody wants the study to have another budget.
+    /// A user has requested a different budget.
     #[n(15)]
     BudgetWanted(#[n(0)] Budget),
-    /// Time has passed: told at [`super::Engine::wake_at`] or soon after.
+    /// A timer tick, delivered at [`super::Engine::wake_at`] or soon after.
     #[n(16)]
     Ticked,
-    /// A user wants these failed trials to run again.
+    /// A user has requested a retry of these failed trials.
     #[n(17)]
     RetryWanted(#[n(0)] Vec<TrialId>),
     /// A request that is ignored if one with this idempotency key has been applied. Never stored or
@@ -127,7 +122,7 @@ impl Event {
         if let Event::Once(_, event) = self { event } else { self }
     }
 
-    /// Whether this may let a study go on that is over.
+    /// Whether this request may reopen a study that has ended.
     pub fn wants_more(&self) -> bool {
         matches!(
             self.bare(),
@@ -135,7 +130,7 @@ impl Event {
         )
     }
 
-    /// The state that a result tells of.
+    /// The output checkpoint, if this is a result.
     pub fn made(&self) -> Option<Digest> {
         match self {
             Event::UnitFinished(_, output) => Some(output.state),
@@ -143,7 +138,8 @@ impl Event {
         }
     }
 
-    /// Whether a node may tell this: only of its own slots, and nothing that only a leader knows.
+    /// Whether `node` may send this event: only about its own slots, and nothing that only a leader
+    /// knows.
     pub fn is_told_by(&self, node: NodeId) -> bool {
         match self {
             Event::UnitRunning(attempt)

@@ -1,5 +1,5 @@
-//! Live nodes that get no units of this study for a while: quarantined ones, and those so slow that
-//! the study ends sooner without them. When the time is over, the next units probe the node.
+//! Live nodes that temporarily get no units of this study: quarantined ones, and those so slow that
+//! the study ends sooner without them. When an exclusion expires, the next units probe the node.
 
 use super::Engine;
 use crate::ids::{Moment, NodeId};
@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const QUARANTINE_MILLIS: u64 = 30_000;
 const QUARANTINE_MILLIS_MAX: u64 = 600_000;
 
-/// A slow node is first left out for this many times its unit, and each time that much longer.
+/// A slow node is first excluded for this many unit durations. Each further exclusion is longer by
+/// the same factor.
 const SLOW_UNITS: u64 = 4;
 const SLOW_MILLIS_MIN: u64 = 1_000;
 const SLOW_MILLIS_MAX: u64 = 3_600_000;
@@ -59,7 +60,7 @@ impl Exclusions {
 }
 
 impl Engine {
-    /// The nodes that are left out for being slow, and how many times slower than others they are.
+    /// The nodes that are excluded for being slow, with their slowdown factors.
     pub fn slow_nodes(&self) -> impl Iterator<Item = (NodeId, f64)> {
         let slow = self.exclusions.slow.keys().filter(|node| self.exclusions.is_slow(**node));
         slow.map(|node| (*node, self.costs.slowness_of(*node)))
@@ -111,7 +112,8 @@ impl Engine {
         }
     }
 
-    /// The slow nodes that the study is better off without, as far as others hold their data.
+    /// The slow nodes that the study is better off without, provided that other nodes hold their
+    /// data.
     fn dispensable_nodes(&self) -> BTreeSet<NodeId> {
         let mut slow: Vec<NodeId> = self.costs.slow_nodes().collect();
         let mut dispensable = BTreeSet::new();

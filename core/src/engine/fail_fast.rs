@@ -1,5 +1,6 @@
-//! A study whose first trials all fail with the same error proposes no more, and ends when those
-//! that it has are over. A trial that outlives the failures shows that the code can work.
+//! A study whose first trials all fail with the same error proposes no more, and ends when its
+//! existing trials have ended. A trial that runs longer than the failures shows that the code can
+//! work.
 
 use super::Engine;
 use crate::ids::Moment;

@@ -1,15 +1,15 @@
-//! Nodes that have no room for checkpoints: somebody may make room, so they are tried again.
+//! Nodes without free space for checkpoints. Space may be freed, so they are retried later.
 
 use super::losses::STALL_MILLIS_MAX;
 use crate::deadlines::Deadlines;
 use crate::ids::{Moment, NodeId};
 use crate::record::Pause;
 
-/// How long a node without room for checkpoints gets no units, in milliseconds. Longer than a study
-/// stands still before it pauses.
+/// How long a node without free space gets no units, in milliseconds. Longer than a study stalls
+/// before it pauses.
 pub const FULL_MILLIS: u64 = 2 * STALL_MILLIS_MAX;
 
-/// The nodes, and what the last one of them said.
+/// The full nodes, and the last error that one of them reported.
 #[derive(Debug, Default)]
 pub(super) struct FullNodes {
     pub(super) said: Option<Pause>,
@@ -22,17 +22,17 @@ impl FullNodes {
         self.until.set(node, Moment(now.0 + FULL_MILLIS));
     }
 
-    /// A node that is due for another chance.
+    /// Removes and returns a node that is due for a retry.
     pub(super) fn pop_due(&mut self, now: Moment) -> Option<NodeId> {
         self.until.pop_due(now)
     }
 
-    /// When a node is due for another chance.
+    /// When the next retry is due.
     pub(super) fn next(&self) -> Option<Moment> {
         self.until.next()
     }
 
-    /// All of them get another chance.
+    /// Removes and returns all nodes, to retry them now.
     pub(super) fn take(&mut self) -> Vec<NodeId> {
         self.said = None;
         let nodes = self.until.keys().copied().collect();

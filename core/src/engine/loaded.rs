@@ -1,7 +1,7 @@
 //! Keeps a slot for the trial whose model is loaded there.
 //!
-//! A trial continues only once its last result is durable. If its slot went to another trial in
-//! that moment, a class would be built and loaded again for every partition on the same node.
+//! A trial continues only once its last result is durable. If its slot went to another trial in the
+//! meantime, a class would be built and loaded again for every partition on the same node.
 
 use super::Engine;
 use crate::ids::{Seq, SlotId, TrialId};
@@ -40,7 +40,7 @@ impl Engine {
         }
     }
 
-    /// Frees the slots whose trials are first in line by now.
+    /// Frees the reserved slots whose trials have reached the front of the queue.
     pub(super) fn release_loaded_slots(&mut self) {
         let due = self.loaded.0.extract_if(.., |_, (_, seq)| self.records.is_durable(*seq));
         for slot in due.map(|(slot, _)| slot).collect::<Vec<_>>() {

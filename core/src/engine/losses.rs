@@ -1,4 +1,4 @@
-//! What happens when trainers or checkpoints are lost, and when nothing can go on.
+//! Handles lost trainers and checkpoints, and detects stalls.
 
 use super::{Engine, Event, Try};
 use crate::ids::{Digest, Epoch, Moment, PartitionId, SlotId, TrialId};
@@ -8,8 +8,8 @@ use crate::trial::{Checkpoint, Trial};
 use crate::unit::{Failure, Step};
 use std::collections::BTreeSet;
 
-/// How long nothing may run before the engine gives up waiting for absent nodes: without data the
-/// study pauses. For so long a trial also waits for a node that has its checkpoint.
+/// How long the engine waits for absent nodes while nothing runs; if data is missing, the study
+/// then pauses. Also how long a trial waits for a node that has its checkpoint.
 pub const STALL_MILLIS_MAX: u64 = 5_000;
 
 /// The state of the downloads that replace a study's lost shards.
@@ -30,7 +30,7 @@ impl Engine {
         self.downloads = status;
     }
 
-    /// Takes units from trainers that have been silent for too long.
+    /// Reclaims the units of trainers whose leases have expired.
     pub(super) fn end_leases(&mut self) {
         while let Some(slot) = self.running.pop_silent(self.now) {
             self.audit(|auditor| auditor.observe_event(&Event::SlotLost(slot)));
@@ -46,7 +46,7 @@ impl Engine {
             return;
         }
         if self.promote_backup(&attempt) {
-            // Recorded all the same: a trial that crashes its nodes must become suspect.
+            // Recorded anyway: a trial that crashes its nodes must become suspect.
             let (Try { unit, fence, .. }, others) = (attempt, self.others_of(&attempt));
             self.record(Record::UnitFailed {
                 unit,
@@ -62,12 +62,12 @@ impl Engine {
         }
     }
 
-    /// The newest checkpoint that `trial` can go on from, other than the state `but`.
+    /// The newest checkpoint that `trial` can resume from, other than `but`.
     fn newest_living(&self, trial: &Trial, but: Option<Digest>) -> Option<Checkpoint> {
         let needed: BTreeSet<Digest> = trial.needed().map(|c| c.state).collect();
         let lives = |c: &&Checkpoint| {
-            // One that may have been released counts only where it is known to be, and where nodes
-            // tell what they have, so does any.
+            // A checkpoint that may have been released counts only if a copy is known. Where nodes
+            // report their checkpoints, that applies to all.
             let told = self.checkpoints.is_told_of(&c.state);
             let known = told || (self.checkpoints.expected.is_none() && needed.contains(&c.state));
             let there = self.checkpoints.locate(c, &self.view).is_some();
@@ -81,14 +81,15 @@ impl Engine {
         others.filter(lives).find(fits).copied()
     }
 
-    /// The newest checkpoint turned out to be unusable: go on from the one before.
+    /// Rolls back to the previous checkpoint, because the newest is unusable.
     pub(super) fn forget_state(&mut self, id: TrialId, state: Digest) {
         let Some(trial) = self.study.trial(id) else { return };
         let target = self.newest_living(trial, Some(state));
         self.roll_back(id, target);
     }
 
-    /// Rolls a trial back to its newest checkpoint on a living node, if the newest is on none.
+    /// If no live node has a trial's newest checkpoint, rolls back to the newest one that is
+    /// available.
     pub(super) fn roll_back_if_lost(&mut self, id: TrialId) {
         let Some(trial) = self.study.trial(id) else { return };
         let Some(newest) = trial.newest() else { return };
@@ -102,7 +103,7 @@ impl Engine {
         }
     }
 
-    /// To a checkpoint, or to the untrained state.
+    /// Rolls back to a checkpoint, or to an untrained model.
     fn roll_back(&mut self, id: TrialId, target: Option<Checkpoint>) {
         self.evict(id);
         let Some(trial) = self.study.trial(id) else { return };
@@ -118,8 +119,8 @@ impl Engine {
         self.record(Record::TrialRolledBack { trial: id, epoch, visited });
     }
 
-    /// Where `trial` goes on from a checkpoint. One that closes the trial's current epoch leaves
-    /// only the validation to do.
+    /// The epoch and partition count at which `trial` resumes from a checkpoint. One that closes
+    /// the trial's current epoch leaves only the validation to do.
     fn resumption(&self, trial: &Trial, checkpoint: Checkpoint) -> (Epoch, u32) {
         if checkpoint.epoch == trial.epoch {
             (checkpoint.epoch, checkpoint.visited)
@@ -128,8 +129,7 @@ impl Engine {
         }
     }
 
-    /// Trials whose newest checkpoint has been on no living node for too long go on from an older
-    /// one.
+    /// Rolls back the trials whose newest checkpoint has been unavailable for too long.
     pub(super) fn give_up_missing(&mut self) {
         if !self.is_open() || self.view.is_empty() {
             return;
@@ -139,7 +139,7 @@ impl Engine {
         }
     }
 
-    /// Nothing runs although trials are under way: wait a while, then say why.
+    /// If nothing runs for a while although trials are active, pauses the study with the cause.
     pub(super) fn watch_for_stalls(&mut self) {
         let waits = self.running.is_empty() && !self.under_way.is_empty();
         if !waits || self.view.is_empty() || !self.records.are_all_durable() {
@@ -156,12 +156,12 @@ impl Engine {
         }
     }
 
-    /// When nothing will have run for too long.
+    /// When the current stall times out.
     pub(super) fn stall_ends(&self) -> Option<Moment> {
         self.stalled.map(|since| Moment(since.0 + STALL_MILLIS_MAX))
     }
 
-    /// Gives nodes that have been full for a while another chance.
+    /// Retries the nodes that have been full for a while.
     pub(super) fn reopen_full_nodes(&mut self) {
         while let Some(node) = self.full.pop_due(self.now) {
             self.reopen(node);
@@ -174,7 +174,7 @@ impl Engine {
         self.full.said.clone().filter(|_| full)
     }
 
-    /// Which data no living node holds, if any.
+    /// The cause for a pause if some data has no live holder.
     pub(super) fn lost_data(&self) -> Option<Pause> {
         let steps = (0..self.study.partitions()).map(|p| Step::Train(PartitionId(p)));
         let lost: Vec<Step> =

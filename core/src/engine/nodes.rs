@@ -1,4 +1,4 @@
-//! What the engine hears of nodes: that they are there, what they have, that they are gone.
+//! Handles node events: joins, departures and stored checkpoints.
 
 use super::losses::STALL_MILLIS_MAX;
 use super::{Engine, Event};
@@ -20,10 +20,10 @@ impl Engine {
         if !self.view.join(node, boot, offer) {
             return;
         }
-        // Nothing is known to have come to new slots lately, so they need not wait for what may.
+        // A new node's slots count as long idle, so that they do not wait for a better trial.
         let idle_since = if fresh { Moment(0) } else { self.now };
         self.with_planner(|planner, situation| planner.node_changed(node, idle_since, situation));
-        // Slots beyond the new offer are gone, with what they ran.
+        // Slots beyond the new offer are lost, with their units.
         let gone = |slot: &SlotId| slot.index >= slots;
         self.running.slots_of(node).into_iter().filter(gone).for_each(|slot| self.slot_lost(slot));
         if first {
@@ -59,18 +59,19 @@ impl Engine {
         let idle = self.under_way.trials().filter(|trial| self.running.slot_of(*trial).is_none());
         let idle: Vec<TrialId> = idle.collect();
         idle.into_iter().for_each(|trial| self.roll_back_if_lost(trial));
-        // What is left of them has copies elsewhere.
+        // The remaining trials that were placed there have copies elsewhere.
         self.planner.placed_on(node).into_iter().for_each(|trial| self.line_up(trial));
     }
 
-    /// Tells a node's numerics class, which is recorded with its units if it is not this term's.
+    /// Sets a node's numerics class, which is recorded with its units if it differs from this
+    /// term's.
     pub fn set_class(&mut self, node: NodeId, class: Digest) {
         self.other_classes.remove(&node);
         let is_other = self.study.numerics.last() != Some(&class);
         self.other_classes.extend(is_other.then_some((node, class)));
     }
 
-    /// A full node is given another chance.
+    /// Lets a full node take units again.
     pub(super) fn reopen(&mut self, node: NodeId) {
         self.change_node(node, |view| view.reopen(node));
     }

@@ -1,25 +1,25 @@
-//! What the engine has decided, and how much of it is durable.
+//! Tracks the records that the engine has decided, and which of them are durable.
 
 use super::Command;
 use crate::ids::Seq;
 use crate::record::Entry;
 
-/// The end of the study's journal, as far as this engine knows.
+/// The tail of the study's journal, as this engine knows it.
 #[derive(Debug)]
 pub(super) struct Records {
     next: Seq,
     durable: Option<Seq>,
-    /// Decided, and not given to the journal yet.
+    /// Decided, but not yet sent to the journal.
     decided: Vec<Entry>,
 }
 
 impl Records {
-    /// So many records are durable.
+    /// Starts after `recorded` durable records.
     pub(super) fn after(recorded: Seq) -> Self {
         Self { next: recorded, durable: recorded.0.checked_sub(1).map(Seq), decided: Vec::new() }
     }
 
-    /// Takes a record in; its place.
+    /// Adds a record and returns its sequence number.
     pub(super) fn push(&mut self, entry: Entry) -> Seq {
         let seq = self.next;
         self.next = Seq(seq.0 + 1);
@@ -27,7 +27,7 @@ impl Records {
         seq
     }
 
-    /// The place of the newest decided record.
+    /// The sequence number of the newest decided record.
     pub(super) fn newest(&self) -> Seq {
         Seq(self.next.0.saturating_sub(1))
     }
@@ -45,7 +45,7 @@ impl Records {
         self.decided.is_empty() && self.durable == Some(self.newest())
     }
 
-    /// The order to append what was decided since the last one.
+    /// The command to append the records decided since the last call.
     pub(super) fn take(&mut self) -> Option<Command> {
         let entries = std::mem::take(&mut self.decided);
         let first = Seq(self.next.0 - entries.len() as u64);

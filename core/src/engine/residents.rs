@@ -22,7 +22,7 @@ pub(super) struct Residents {
     /// Each trial's last unit.
     trials: BTreeMap<TrialId, Try>,
     slots: BTreeMap<SlotId, TrialId>,
-    /// Those whose next unit can start.
+    /// The trials whose next unit can start.
     ready: BTreeSet<TrialId>,
     pub(super) awaited_until: Option<Moment>,
 }
@@ -66,7 +66,7 @@ impl Engine {
         self.running.get(slot).is_some() || self.residents.on(slot).is_some()
     }
 
-    /// How many slots it holds.
+    /// The number of slots that this study holds.
     pub fn slots_held(&self) -> usize {
         self.running.len() + self.residents.len()
     }

@@ -1,4 +1,5 @@
-//! What comes back from trainers: accepted or refused by fence, committed, decided upon.
+//! Handles trainers' reports: accepts or rejects them by fence, commits results, and applies the
+//! policy.
 
 use super::costs::Kind;
 use super::running::Assignment;
@@ -18,12 +19,12 @@ pub const PANICS_MAX: u32 = 3;
 /// runs out of memory must end. Preemption of the node is not counted.
 pub const KILLS_MAX: u32 = 5;
 
-/// A unit whose state cannot be had this many times in a row fails its trial. Higher, because that
-/// may have other causes than the state.
+/// A unit whose input checkpoint is unusable this many times in a row fails its trial. Higher than
+/// the others, because the checkpoint may not be the cause.
 pub const UNUSABLE_MAX: u32 = 16;
 
 impl Engine {
-    /// Ends the unit of a slot, if it has one.
+    /// Frees a slot and returns its assignment, if it has one.
     pub(super) fn take_back(&mut self, slot: SlotId) -> Option<Assignment> {
         let assignment = self.running.remove(slot)?;
         self.timeouts.remove(&slot);
@@ -32,8 +33,8 @@ impl Engine {
         Some(assignment)
     }
 
-    /// Ends the assignment that this report belongs to, and tells when it began. `None` for a report
-    /// that does not count: late, repeated, or from another leader's time and overtaken since.
+    /// Ends the assignment that this report belongs to, and returns its start time. `None` for a
+    /// report that does not count: late, duplicate, or from an earlier term and since superseded.
     fn accept(&mut self, attempt: &Try) -> Option<Moment> {
         let current = self.running.get(attempt.slot);
         if current.is_some_and(|assignment| assignment.attempt == *attempt) {
@@ -58,7 +59,8 @@ impl Engine {
             && trial.newest().map(|checkpoint| checkpoint.state) == attempt.input
     }
 
-    /// A trainer says what it runs: a sign of life, an attempt to adopt, or a superseded one.
+    /// Handles a trainer's heartbeat: renews the lease, adopts the attempt, or stops it if it is
+    /// superseded.
     pub(super) fn unit_running(&mut self, attempt: Try) {
         let (slot, trial) = (attempt.slot, attempt.unit.trial);
         if self.running.get(slot).is_some_and(|assignment| assignment.attempt == attempt) {
@@ -132,7 +134,7 @@ impl Engine {
         self.settle(unit.trial);
     }
 
-    /// Results that are no numbers, or not the results that were asked for.
+    /// Checks a result for a reported failure, non-finite metrics and a missing objective.
     pub(super) fn objection_to(&self, attempt: &Try, output: &Output) -> Option<Failure> {
         if let Some(failure) = output.failure() {
             return Some(failure.clone());
@@ -153,7 +155,7 @@ impl Engine {
         if self.is_backup(&attempt) {
             return self.backup_failed(&attempt, failure);
         }
-        // Unless it was adopted again, its loss is on record already.
+        // Unless it was adopted again, its loss is already recorded.
         let trial = self.study.trial(attempt.unit.trial);
         let is_tracked = self.running_on(attempt.slot) == Some(&attempt);
         if !is_tracked && trial.is_some_and(|trial| trial.lost == Some(attempt.fence)) {
@@ -166,7 +168,7 @@ impl Engine {
         }
     }
 
-    /// A try that counted has failed.
+    /// Handles the failure of an accepted attempt.
     pub(super) fn fail(&mut self, attempt: &Try, failure: Failure) {
         self.fail_with(attempt, failure, None);
     }
@@ -233,7 +235,7 @@ impl Engine {
         self.settle(trial);
     }
 
-    /// Whether trying again is of no use.
+    /// Whether a retry is pointless.
     fn is_fatal(&self, unit: Unit, failure: &Failure) -> bool {
         let trial = self.study.trial(unit.trial);
         let trouble = trial.and_then(|trial| trial.troubles.get(&unit)).copied();
@@ -247,7 +249,8 @@ impl Engine {
         }
     }
 
-    /// Asks the policy about the epoch that a trial has validated. It may have to wait for others.
+    /// Applies the policy to the epoch that a trial has validated. The decision may have to wait
+    /// for other trials.
     fn decide(&mut self, id: TrialId) {
         let trial = self.study.trial(id).expect("only a known trial is validated");
         let epoch = trial.epoch;
@@ -281,8 +284,8 @@ impl Engine {
         }
     }
 
-    /// Decides about the trials that have waited for others, as far as those have come now. Whoever
-    /// ends may have been waited for in turn.
+    /// Applies the policy to the trials that wait for other trials' results. Repeats, because a
+    /// trial that ends may unblock others.
     pub(super) fn decide_waiting(&mut self) {
         while std::mem::take(&mut self.results_are_new) {
             for trial in self.under_way.undecided().clone() {
@@ -294,8 +297,7 @@ impl Engine {
         }
     }
 
-    /// After a unit: the trial gets in line again, waits for the policy, or is forgotten if it has
-    /// ended.
+    /// After a unit: requeues the trial, holds it for the policy, or drops it if it has ended.
     pub(super) fn settle(&mut self, trial: TrialId) {
         let about = self.study.trial(trial).filter(|trial| trial.end.is_none());
         if let Some(undecided) = about.map(|trial| trial.undecided) {
@@ -311,7 +313,7 @@ impl Engine {
         }
     }
 
-    /// The auditor keeps its own account of who holds what.
+    /// The auditor tracks data placement separately.
     fn audit_loss_of_data(&mut self, attempt: &Try) {
         let (node, step) = (attempt.slot.node, attempt.unit.step);
         self.audit(|auditor| {

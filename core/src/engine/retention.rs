@@ -1,8 +1,8 @@
-//! Which checkpoints must be kept: those that trials may go on from, and the best model.
-//! Knows who needs each of them, because two trials may have the same state.
+//! Which checkpoints must be kept: those that trials may resume from, and the best model. Tracks
+//! the owners of each, because two trials may have identical checkpoints.
 //!
-//! A trial's newest checkpoint that lies on two nodes stays until a newer one does: otherwise a node
-//! that makes several in a row, faster than they are copied, could take all of them with it.
+//! A trial's newest replicated checkpoint is kept until a newer one is replicated. Otherwise a node
+//! that produces checkpoints faster than they are copied could lose all of them when it fails.
 
 use crate::ids::{Digest, TrialId};
 use crate::study::Study;
@@ -15,12 +15,13 @@ pub(super) struct Retention {
     owners: BTreeMap<Digest, BTreeSet<TrialId>>,
     trials: BTreeMap<TrialId, Vec<Digest>>,
     best: Option<Digest>,
-    /// There is no room for what only a larger budget would need.
+    /// Storage is short, so checkpoints that only a larger budget would need are not kept.
     lacks_room: bool,
 }
 
 impl Retention {
-    /// What the study as it stands may keep: a new leader does not know yet what lies where.
+    /// Keeps every checkpoint that the study may need: a new leader does not know yet where the
+    /// copies are.
     pub(super) fn of(study: &Study) -> Self {
         let mut retention = Self::default();
         for trial in &study.trials {
@@ -31,8 +32,8 @@ impl Retention {
         retention
     }
 
-    /// Takes in a change of `trial`, of whose checkpoints some are `safe`; returns those that nobody
-    /// needs any more.
+    /// Updates the checkpoints kept for `trial`, and returns those that are no longer needed.
+    /// `safe` says whether a checkpoint is replicated.
     pub(super) fn update(
         &mut self,
         study: &Study,
@@ -46,12 +47,12 @@ impl Retention {
             let newest = trial.newest().map(|c| c.state);
             let before = self.kept_for(trial.id);
             let all = trial.checkpoints.iter();
-            // As long as none is safe, none is given up.
+            // While none is safe, all are kept.
             let from = trial.checkpoints.iter().rposition(&safe);
             let lasting = all.enumerate().filter(|(at, checkpoint)| {
                 needed.contains(&checkpoint.state) || from.is_none_or(|from| *at == from)
             });
-            // What was let go before, as after a roll-back, is not there any more.
+            // A checkpoint that was released earlier, such as before a rollback, no longer exists.
             let there = |state: &Digest| Some(*state) == newest || before.contains(state);
             lasting.map(|(_, checkpoint)| checkpoint.state).filter(there).collect()
         });
@@ -70,12 +71,12 @@ impl Retention {
         left
     }
 
-    /// From now on nothing is kept that only a larger budget would need.
+    /// Stops keeping checkpoints that only a larger budget would need.
     pub(super) fn make_room(&mut self) {
         self.lacks_room = true;
     }
 
-    /// The trial needs these from now on; those that it needed before.
+    /// Replaces the checkpoints kept for a trial, and returns the previous ones.
     fn keep(&mut self, trial: TrialId, kept: Vec<Digest>) -> Vec<Digest> {
         let before = self.trials.remove(&trial).unwrap_or_default();
         for state in &before {
@@ -95,7 +96,7 @@ impl Retention {
         before
     }
 
-    /// What this trial needs.
+    /// The checkpoints kept for this trial.
     pub(super) fn kept_for(&self, trial: TrialId) -> &[Digest] {
         self.trials.get(&trial).map(Vec::as_slice).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! The units under way: where, since when, and whether their trainers still speak of them.
+//! The running units: their slots, start times and leases.
 
 use super::costs::Kind;
 use super::event::Try;
@@ -6,25 +6,25 @@ use crate::deadlines::Deadlines;
 use crate::ids::{Moment, NodeId, SlotId, TrialId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a trainer may be silent about a unit before the unit is taken from it. Catches what
-/// gossip cannot see: a cut between two nodes, a trainer that lost its order.
+/// How long a trainer may be silent about a unit before the unit is reclaimed. Catches what gossip
+/// cannot see: a partition between two nodes, or a lost start command.
 pub const LEASE_MILLIS_MAX: u64 = 15_000;
 
-/// A unit under way.
+/// A running unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Assignment {
     pub(super) attempt: Try,
     pub(super) started: Moment,
-    /// Since when its node has the checkpoint that it starts from. A transfer is not slowness.
+    /// Since when its node has had the input checkpoint. Transfer time does not count as slowness.
     pub(super) loaded: Option<Moment>,
     pub(super) kind: Kind,
-    /// Its unit has failed more than once in a row: it may take its node down.
+    /// Its unit has failed more than once in a row: it may crash its node.
     pub(super) suspect: bool,
-    /// It was told to end before it is done.
+    /// A stop command has been issued for it.
     pub(super) stopped: bool,
 }
 
-/// All units under way, at most one for each slot. A trial has at most one, and a backup.
+/// All running units, at most one for each slot. A trial has at most one, and a backup.
 #[derive(Debug, Default)]
 pub(super) struct Running {
     slots: BTreeMap<SlotId, Assignment>,
@@ -32,7 +32,7 @@ pub(super) struct Running {
     backups: BTreeMap<TrialId, SlotId>,
     leases: Deadlines<SlotId>,
     suspects: usize,
-    /// Slots that have begun or ended a unit since somebody asked.
+    /// Slots that have started or finished a unit since the coordinator last polled.
     changed: BTreeSet<SlotId>,
 }
 
@@ -77,7 +77,7 @@ impl Running {
         self.trials.extend(self.backups.remove_entry(&trial));
     }
 
-    /// Units that nobody has told to end yet; from now on they have been told.
+    /// Marks all units as stopped, and returns those that were not marked yet.
     pub(super) fn stop_all(&mut self) -> Vec<Try> {
         let all = self.slots.values_mut();
         let told = all.filter_map(|it| {
@@ -87,17 +87,17 @@ impl Running {
         told.collect()
     }
 
-    /// The trainer of a slot has said that it runs its unit.
+    /// Renews a slot's lease after a heartbeat from its trainer.
     pub(super) fn seen(&mut self, slot: SlotId, now: Moment) {
         self.leases.set(slot, Moment(now.0 + LEASE_MILLIS_MAX + 1));
     }
 
-    /// A slot whose trainer has been silent for too long.
+    /// Removes and returns a slot whose lease has expired.
     pub(super) fn pop_silent(&mut self, now: Moment) -> Option<SlotId> {
         self.leases.pop_due(now)
     }
 
-    /// When the first trainer will have been silent for too long.
+    /// When the next lease expires.
     pub(super) fn next_silent(&self) -> Option<Moment> {
         self.leases.next()
     }
@@ -111,7 +111,7 @@ impl Running {
         self.trials.get(&trial).copied()
     }
 
-    /// The slots of a node that run something.
+    /// The busy slots of a node.
     pub(super) fn slots_of(&self, node: NodeId) -> Vec<SlotId> {
         let (first, last) = (SlotId { node, index: 0 }, SlotId { node, index: u32::MAX });
         self.slots.range(first..=last).map(|(slot, _)| *slot).collect()
@@ -129,7 +129,7 @@ impl Running {
         self.slots.is_empty()
     }
 
-    /// Whether a unit runs that may take its node down.
+    /// Whether a suspect unit, one that may crash its node, is running.
     pub(super) fn has_suspect(&self) -> bool {
         self.suspects > 0
     }

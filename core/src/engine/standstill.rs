@@ -1,4 +1,4 @@
-//! What an engine tells of a study that gets no further.
+//! Queries for diagnosing a study that makes no progress.
 
 use super::{Engine, Try};
 use crate::ids::{Moment, NodeId, TrialId};
@@ -6,17 +6,17 @@ use crate::membership::Standing;
 use crate::record::Pause;
 
 impl Engine {
-    /// When the study got on last: by a result, or because it was begun, taken over or resumed.
+    /// When the study last made progress: a result, or a start, takeover or resume.
     pub fn progressed(&self) -> Moment {
         self.progressed
     }
 
-    /// How long its units take, in milliseconds, as far as that is known.
+    /// The estimated duration of a unit, in milliseconds.
     pub fn unit_millis(&self) -> u64 {
         self.costs.any() as u64
     }
 
-    /// The nodes that cannot store checkpoints, and what the last one said.
+    /// The nodes that cannot store checkpoints, and the last error that one of them reported.
     pub fn full_nodes(&self) -> Option<(Vec<NodeId>, &str)> {
         let full = self.view.nodes().filter(|(_, node)| node.standing == Standing::Full);
         let full: Vec<NodeId> = full.map(|(id, _)| id).collect();
@@ -26,19 +26,19 @@ impl Engine {
         (!full.is_empty()).then_some((full, said))
     }
 
-    /// The trial under way whose unit was lost most often in a row, and how often.
+    /// The active trial whose unit was lost most often in a row, and how often.
     pub fn most_lost(&self) -> Option<(TrialId, u32)> {
         let losses = |trial| {
             let troubles = self.study.trial(trial)?.troubles.values();
             Some((trial, troubles.map(|trouble| trouble.losses).max()?))
         };
-        // Of equals the first.
+        // Ties go to the first trial.
         let most = self.under_way.trials().filter_map(losses);
         most.reduce(|most, next| if next.1 > most.1 { next } else { most })
     }
 
-    /// The unit that runs longest, since when, and how long it was expected to take in milliseconds;
-    /// `None` also if no unit has ended yet.
+    /// The longest-running unit, its start time, and its expected duration in milliseconds. Also
+    /// `None` if no unit has finished yet.
     pub fn longest(&self) -> Option<(&Try, Moment, u64)> {
         let known = self.costs.are_known();
         let longest = self.running_since().min_by_key(|(_, since)| *since);

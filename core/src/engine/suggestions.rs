@@ -1,9 +1,9 @@
-//! What a study tries next, and which results that rests on.
+//! Chooses a study's next trial, and the results on which that choice is based.
 //!
-//! Results are named by a fixed rule before they exist, and the study waits for those alone: so the
-//! same trials come of one slot and of a hundred. A proposal rests on all trials that were proposed
-//! more than its lag before it. Of those that halving lets train for long, it rests on what they came to
-//! at a rung: the longer ago they were proposed, the higher.
+//! A fixed rule selects these results before they exist, and the study waits only for them, so one
+//! slot and a hundred produce the same trials. A proposal uses all trials that were proposed more
+//! than the lag before it. Under successive halving it uses their results at a rung: the older the
+//! trial, the higher the rung.
 
 use super::dynamic;
 use crate::ids::{Epoch, TrialId};
@@ -15,31 +15,31 @@ use crate::study::Study;
 use crate::trial::{EpochResult, Trial};
 use crate::value::Config;
 
-/// So many trials are proposed while one of them trains for as long as it takes to its first rung, at
-/// most: on more slots the study waits.
+/// How many trials can be proposed while one trial trains to its first rung. With more slots, the
+/// study waits.
 const PROPOSED_MEANWHILE: u64 = 4;
 
-/// Who proposes, and what they know.
+/// The sampler and its history.
 pub(super) struct Suggestions {
     sampler: Box<dyn Sampler>,
     halving: Option<Halving>,
     history: History,
-    /// So many results are from before the study.
+    /// How many history entries come from earlier studies (warm start).
     before: usize,
-    /// Of so many trials, from the first on, everything is known that ever will be.
+    /// The outcomes of this many first trials are final.
     settled: u32,
 }
 
-/// What is to be tried next.
+/// The next proposal. Its `Debug` output is shown to users.
 #[derive(Debug, PartialEq)]
 pub(super) enum Next {
     /// A new trial with the searched part of its configuration.
     Begin(Config),
-    /// A trial that goes on from another one's state.
+    /// A PBT successor, which starts from another trial's checkpoint.
     GoOn(Successor),
-    /// Nothing, as long as results are missing.
+    /// No proposal until more results arrive.
     Wait,
-    /// Nothing ever.
+    /// The sampler is exhausted.
     Nothing,
 }
 
@@ -60,12 +60,12 @@ impl Suggestions {
         Self { sampler, halving, before: history.len(), history, settled: 0 }
     }
 
-    /// Whether results decide what is tried.
+    /// Whether the sampler's proposals depend on results.
     pub(super) fn learn(&self) -> bool {
         self.sampler.learns()
     }
 
-    /// What the next trial of the study is.
+    /// Proposes the study's next trial.
     pub(super) fn next(&mut self, study: &Study) -> Next {
         let spec = &study.creation.spec;
         let trial = study.trials.len() as u32;
@@ -94,7 +94,7 @@ impl Suggestions {
         let history = &self.history;
         let ask = Ask { space: &search.space, models, history, seed: *seed, trial, planned };
         let config = match study.enqueued.front() {
-            // A grid is counted through by its own trials.
+            // Enqueued trials do not consume grid points.
             None if search.sampler == SamplerKind::Grid => {
                 self.sampler.propose(&Ask { trial: trial - study.wanted, ..ask })
             }
@@ -124,7 +124,8 @@ impl Suggestions {
         Next::Begin(config)
     }
 
-    /// Takes in the results that the proposal of `trial` rests on; false if one is missing.
+    /// Adds the results that the proposal of `trial` depends on to the history. Returns false if
+    /// one is missing.
     fn learn_results(&mut self, study: &Study, trial: u32) -> bool {
         let through = rests_on(study, trial);
         for other in self.settled..through {
@@ -137,8 +138,8 @@ impl Suggestions {
         true
     }
 
-    /// Up to which epoch `trial` counts for a proposal that rests on all trials below `through`, and
-    /// what it came to by then; `None` if that is missing.
+    /// The last epoch of `trial` that counts for a proposal based on all trials below `through`,
+    /// and the outcome at that epoch. `None` if it is not known yet.
     fn result(&self, study: &Study, trial: u32, through: u32) -> Option<(Epoch, Outcome)> {
         let (spec, about) = (&study.creation.spec, &study.trials[trial as usize]);
         let has_arrived = spec.search.inputs == Inputs::Arrived;
@@ -147,12 +148,11 @@ impl Suggestions {
         is_known.then(|| (epoch, outcome(spec, about, epoch)))
     }
 
-    /// Up to which epoch the results of `trial` count for a proposal that rests on all trials below
-    /// `through`.
+    /// The last epoch of `trial` that counts for a proposal based on all trials below `through`.
     fn named(&self, trial: u32, through: u32) -> Epoch {
         let Some(halving) = &self.halving else { return Epoch(u32::MAX) };
         let (cohort, bracket) = halving.cohort_of(TrialId(trial));
-        // Its whole cohort must have come to a rung before it can pass that.
+        // A trial passes a rung only when its whole cohort has reached it.
         let rungs = u64::from(through.saturating_sub(cohort.end)) / PROPOSED_MEANWHILE;
         if rungs < u64::from(halving.eta()) {
             return Epoch(bracket.min_epochs);
@@ -165,7 +165,7 @@ impl Suggestions {
     }
 }
 
-/// How many trials, from the first on, the proposal of `trial` rests on.
+/// How many of the first trials the proposal of `trial` depends on.
 fn rests_on(study: &Study, trial: u32) -> u32 {
     match study.creation.spec.search.inputs {
         Inputs::Named { .. } => study.rests_on(trial),
@@ -173,15 +173,16 @@ fn rests_on(study: &Study, trial: u32) -> u32 {
     }
 }
 
-/// Whether a trial has ended before `epoch`. One that fails later has come as far as is asked.
+/// Whether a trial has ended before `epoch`. A failure after `epoch` does not affect its outcome
+/// there.
 fn is_settled(trial: &Trial, epoch: Epoch) -> bool {
     trial.end.is_some() && trial.last_epoch() < epoch
 }
 
-/// What is known of a trial by the end of an epoch: its best usable one up to there, or what comes
-/// nearest to one.
+/// A trial's outcome up to an epoch: its best feasible result, or else the one with the smallest
+/// violation.
 fn outcome(spec: &Spec, trial: &Trial, through: Epoch) -> Outcome {
-    // Where trials are compared on their way, they are alike only after as many epochs.
+    // Under multi-fidelity policies, results are comparable only at equal epoch counts.
     let is_compared = matches!(
         spec.search.policy,
         PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. } | PolicyKind::Asha { .. }

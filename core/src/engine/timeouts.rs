@@ -4,7 +4,7 @@ use super::{Command, Engine, Try};
 use crate::ids::{Moment, TrialId};
 use crate::unit::{Failure, Step};
 
-/// The order to stop may be lost, so it is repeated.
+/// A stop command may be lost, so it is repeated.
 const REPEAT_MILLIS: u64 = 5_000;
 
 impl Engine {
@@ -13,7 +13,8 @@ impl Engine {
         Some(limit.saturating_sub(self.study.trial(trial)?.compute_millis))
     }
 
-    /// A unit has started. Validation is never cut, so that a trained epoch is recorded.
+    /// Sets the timeout of a unit that has started. Validation is never interrupted, so that a
+    /// trained epoch is recorded.
     pub(super) fn watch_timeout(&mut self, attempt: &Try) {
         if let (Step::Train(_), Some(left)) =
             (attempt.unit.step, self.millis_left(attempt.unit.trial))

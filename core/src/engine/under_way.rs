@@ -1,18 +1,18 @@
-//! The trials under way: since when each is in line, and what it still waits for.
+//! The active trials: the queue position of each, and what it still waits for.
 
 use crate::deadlines::Deadlines;
 use crate::hop;
 use crate::ids::{Moment, NodeId, Seq, TrialId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When a trial that is under way may run next.
+/// When an active trial may run next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Readiness {
     /// Order in which trials became ready.
     since: u64,
     /// The record that must be durable first.
     after: Seq,
-    /// The node that made its newest checkpoint, if that is on no living node.
+    /// The node that produced its newest checkpoint, if no live node has that.
     missing_from: Option<NodeId>,
 }
 
@@ -20,19 +20,19 @@ struct Readiness {
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
     trials: BTreeMap<TrialId, Readiness>,
-    /// Those that wait for a record.
+    /// Trials that wait for a record to become durable.
     pending: BTreeSet<(Seq, TrialId)>,
-    /// Those that wait for a policy, which waits for others.
+    /// Trials that wait for a policy decision.
     undecided: BTreeSet<TrialId>,
-    /// When those are to go on from an older checkpoint whose newest one is on no living node.
+    /// When trials whose newest checkpoint is unavailable roll back to an older one.
     missing: Deadlines<(NodeId, TrialId)>,
     waited: u64,
 }
 
 impl UnderWay {
-    /// The trial gets in line as soon as the record `after` is durable. Nodes die for many reasons,
-    /// so a unit that was lost once is made up for at once. A trial whose unit keeps failing goes
-    /// behind all others: if the unit takes its node down, they get on before it is tried again.
+    /// Queues the trial once the record `after` is durable. Nodes fail for many reasons, so a unit
+    /// that was lost once is retried first. A trial whose unit keeps failing goes last: if it
+    /// crashes its node, the others make progress before it is retried.
     pub(super) fn insert(&mut self, trial: TrialId, failures: u32, after: Seq) {
         self.waited += 1;
         let since = match u64::from(failures) {
@@ -72,7 +72,7 @@ impl UnderWay {
         }
     }
 
-    /// All keep their places in line, and wait for the record `after`.
+    /// Makes all trials wait for the record `after`, keeping their queue positions.
     pub(super) fn all_wait_for(&mut self, after: Seq) {
         let eager = self.trials.iter_mut().filter(|(trial, _)| !self.undecided.contains(trial));
         self.pending = eager
@@ -91,7 +91,7 @@ impl UnderWay {
         Some(trial)
     }
 
-    /// The trial's place in line.
+    /// The trial's queue position.
     pub(super) fn since(&self, trial: TrialId) -> Option<u64> {
         self.trials.get(&trial).map(|readiness| readiness.since)
     }
@@ -108,7 +108,7 @@ impl UnderWay {
         self.trials.is_empty()
     }
 
-    /// The newest checkpoint of a trial, made by `maker`, is on no living node.
+    /// Notes that no live node has the trial's newest checkpoint, which `maker` produced.
     pub(super) fn miss(&mut self, maker: NodeId, trial: TrialId, until: Moment) {
         if let Some(readiness) = self.trials.get_mut(&trial) {
             readiness.missing_from = Some(maker);
@@ -116,30 +116,31 @@ impl UnderWay {
         }
     }
 
-    /// Whether the trial's checkpoint was missing; it is not any more.
+    /// Marks the trial's checkpoint as available. Returns whether it was missing.
     pub(super) fn find(&mut self, trial: TrialId) -> bool {
         let maker = self.trials.get_mut(&trial).and_then(|readiness| readiness.missing_from.take());
         maker.is_some_and(|maker| self.missing.remove(&(maker, trial)).is_some())
     }
 
-    /// The trials whose missing checkpoints a node has made.
+    /// The trials whose missing checkpoints this node produced.
     pub(super) fn missing_of(&self, maker: NodeId) -> Vec<TrialId> {
         let all = self.missing.between((maker, TrialId(0)), (maker, TrialId(u32::MAX)));
         all.map(|(_, trial)| *trial).collect()
     }
 
-    /// Nobody could have brought a checkpoint before now.
+    /// Resets all deadlines for missing checkpoints, because no node could have supplied them so
+    /// far.
     pub(super) fn miss_all_until(&mut self, until: Moment) {
         let all: Vec<(NodeId, TrialId)> = self.missing.keys().copied().collect();
         all.into_iter().for_each(|key| self.missing.set(key, until));
     }
 
-    /// A trial that has waited for its checkpoint for long enough.
+    /// Removes and returns a trial whose wait for its checkpoint has timed out.
     pub(super) fn pop_missing(&mut self, now: Moment) -> Option<TrialId> {
         self.missing.pop_due(now).map(|(_, trial)| trial)
     }
 
-    /// When the first trial will have waited for its checkpoint for long enough.
+    /// When the next wait for a checkpoint times out.
     pub(super) fn next_missing(&self) -> Option<Moment> {
         self.missing.next()
     }

@@ -1,4 +1,4 @@
-//! Start-up, proposals, and the ends of a study.
+//! Start-up, proposals, and the ways in which a study ends.
 
 use super::*;
 use crate::models::Models;
@@ -16,7 +16,7 @@ fn grid(points: i64, trials: Option<u32>) -> Creation {
     creation
 }
 
-/// Finishes every unit until the study has ended; how many trials it had, and why it ended.
+/// Runs a study to its end. Returns the number of trials and the final phase.
 fn run_out(creation: Creation, slots: u32) -> (usize, Phase) {
     let (mut leader, mut tries) = Leader::with_nodes(creation, [offer(slots, [0])]);
     while let Some(attempt) = tries.pop() {

@@ -5,14 +5,14 @@ use crate::ids::PartitionId;
 use crate::simulation::Random;
 use std::collections::BTreeMap;
 
-/// How long a unit takes, in milliseconds, give or take 3 %.
+/// The duration of a unit in milliseconds, plus or minus 3 %.
 const UNIT_MILLIS: f64 = 620.0;
 
 const TICK_MILLIS: u64 = 250;
 
-/// Nodes of one slot compute a study in virtual time. Each holds these partitions at these ranks.
-/// The part of the time that slots stand idle, from the first unit to the moment at which no trial
-/// is left to begin.
+/// Simulates a study in virtual time on single-slot nodes, each holding the given (partition, rank)
+/// pairs. Returns the fraction of slot time that is idle, from the first unit until the last trial
+/// is proposed.
 fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
     let partitions = 8;
     let study = crate::testing::study(creation(trials, epochs, partitions), vec![]);
@@ -72,8 +72,8 @@ fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
     }
 }
 
-/// As data came to lie after nodes had gone and come: two of five nodes hold fewer first places
-/// than the others. Their slots waited a unit's time before each trial that they took over.
+/// A placement after node churn: two of five nodes are the primary holder of fewer partitions than
+/// the others. Their slots must not idle for a unit before each trial that they take over.
 #[test]
 fn a_node_with_little_data_has_as_much_to_do_as_the_others() {
     let uneven: [&[(u32, u32)]; 5] = [

@@ -1,8 +1,8 @@
-//! An engine, its journal and its clock, for tests that play the rest of the world.
+//! A test harness: an engine with its journal and clock.
 
 use super::*;
 
-/// An engine and what it has written.
+/// An engine and the records that it has written.
 pub(super) struct Leader {
     pub(super) engine: Engine,
     /// All records, durable or not.
@@ -17,8 +17,8 @@ impl Leader {
         Self::take_over(vec![Entry { at: Moment(0), record: created }], 1, 0)
     }
 
-    /// The first leader of a study whose nodes have joined: one for each offer, from node 1 on.
-    /// All that it decided about that is durable; comes with the tries it has started.
+    /// The first leader of a study after one node for each offer has joined, numbered from 1, and
+    /// all records are durable. Also returns the attempts that it has started.
     pub(super) fn with_nodes(
         creation: Creation,
         offers: impl IntoIterator<Item = Offer>,
@@ -48,13 +48,13 @@ impl Leader {
         Self::take_over(self.journal.clone(), self.engine.term.0 + 1, self.now)
     }
 
-    /// Time passes unnoticed.
+    /// Advances the clock without delivering a tick.
     pub(super) fn wait(&mut self, millis: u64) -> &mut Self {
         self.now += millis;
         self
     }
 
-    /// Tells one event; the commands it leads to.
+    /// Delivers one event and returns the resulting commands.
     pub(super) fn tell(&mut self, event: Event) -> Vec<Command> {
         self.engine.handle(Moment(self.now), event);
         self.drain()
@@ -65,14 +65,15 @@ impl Leader {
         self.tell(Event::Appended(Seq(self.journal.len() as u64 - 1)))
     }
 
-    /// Tells an event and makes durable what follows from it; the tries that this starts.
+    /// Delivers an event and makes its records durable. Returns the attempts that this starts.
     pub(super) fn settle(&mut self, event: Event) -> Vec<Try> {
         let mut commands = self.tell(event);
         commands.extend(self.persist());
         started(&commands)
     }
 
-    /// The result of a try: a state named after the trial's progress, or the state measured.
+    /// An attempt's result. Its checkpoint is derived from the trial's progress, or is the input of
+    /// a validation.
     pub(super) fn output_of(&self, attempt: Try, loss: f64) -> Output {
         let trial = self.engine.study().trial(attempt.unit.trial).expect("a known trial");
         let visited = trial.visited.len() as u32;
@@ -83,19 +84,19 @@ impl Leader {
         output(state, loss)
     }
 
-    /// A try comes to its end.
+    /// Finishes an attempt.
     pub(super) fn finish(&mut self, attempt: Try, loss: f64) -> Vec<Command> {
         let output = self.output_of(attempt, loss);
         self.tell(Event::UnitFinished(attempt, output))
     }
 
-    /// A try comes to its end, and that becomes durable; the tries that this starts.
+    /// Finishes an attempt and makes that durable. Returns the attempts that this starts.
     pub(super) fn complete(&mut self, attempt: Try, loss: f64) -> Vec<Try> {
         let output = self.output_of(attempt, loss);
         self.settle(Event::UnitFinished(attempt, output))
     }
 
-    /// The only unit under way comes to its end, and so on, `units` times; the next try.
+    /// Completes `units` consecutive units of the only running trial, and returns its next attempt.
     pub(super) fn advance(&mut self, mut attempt: Try, units: usize, loss: f64) -> Try {
         for _ in 0..units {
             attempt = match self.complete(attempt, loss)[..] {

@@ -7,7 +7,7 @@ fn two_nodes() -> [Offer; 2] {
     [offer(1, [0]), offer(1, [1])]
 }
 
-/// A lone trial after so many of its units over two nodes, and its next try.
+/// A single trial after `units` units on two nodes, and its next attempt.
 fn after(units: usize) -> (Leader, Try) {
     let (mut leader, tries) = Leader::with_nodes(creation(1, 3, 2), two_nodes());
     let attempt = leader.advance(tries[0], units, 0.5);
@@ -220,7 +220,7 @@ fn a_report_about_a_state_that_the_trial_does_not_have_costs_only_the_try() {
     }
 }
 
-/// So many losses end a trial on a node that is alone.
+/// The number of losses that fails a trial in a single-node cluster.
 const LOSSES: u64 = 16;
 
 #[test]
@@ -238,14 +238,14 @@ fn a_unit_that_takes_its_node_down_every_time_fails_its_trial() {
     assert_eq!(records[1], ended(0, End::Failed(Failure::TrainerLost)));
 }
 
-/// A lone trial on four nodes of one slot, all of which have its partition.
+/// A single trial on four single-slot nodes, all of which hold its partition.
 fn on_four() -> (Leader, Try) {
     let holder = |rank| Offer { partitions: [(PARTITION_0, rank)].into(), ..offer(1, []) };
     let (leader, tries) = Leader::with_nodes(creation(1, 1, 1), (0..4).map(holder));
     (leader, tries[0])
 }
 
-/// A node dies and comes back; the tries that follow.
+/// Restarts a node, and returns the running attempts.
 fn restart(leader: &mut Leader, node: NodeId) -> Vec<Try> {
     let known = leader.engine.view().node(node).expect("it is there").clone();
     leader.settle(left(node.0, known.boot));

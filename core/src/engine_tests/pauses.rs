@@ -1,4 +1,4 @@
-//! Pauses and resumptions that somebody asks for.
+//! Pausing and resuming at a user's request.
 
 use super::*;
 

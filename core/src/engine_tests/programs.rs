@@ -17,7 +17,7 @@ fn finished(leader: &Leader, attempt: Try, loss: f64, exit: Option<Exit>) -> Eve
     Event::UnitFinished(attempt, Output { program, ..leader.output_of(attempt, loss) })
 }
 
-/// Trains and validates one epoch; what follows the validation.
+/// Trains and validates one epoch. Returns the commands that follow the validation.
 fn epoch(leader: &mut Leader, training: Try, loss: f64) -> Vec<Command> {
     let validating = leader.settle(finished(leader, training, loss, None))[0];
     assert_eq!((validating.slot, validating.unit.trial), (training.slot, training.unit.trial));

@@ -1,4 +1,4 @@
-//! What comes back from trainers: results, failures, and reports that do not count.
+//! Trainers' reports: results, failures, and stale reports.
 
 use super::*;
 use crate::spec::PolicyKind;
@@ -207,7 +207,7 @@ fn the_policy_is_asked_once_about_an_epoch_that_is_validated_twice() {
     }
     assert_eq!((poor.unit, good.unit), (train(0, 2, 0), train(1, 2, 0)));
 
-    // Its only checkpoint turns out to be damaged: the poor trial does its first epoch again.
+    // Its only checkpoint turns out to be corrupt, so the poor trial repeats its first epoch.
     let state = poor.input.expect("an epoch lies behind it");
     let damaged = Failure::StateUnusable { state, detail: "bad hash".to_owned() };
     let mut again = leader.settle(Event::UnitFailed(poor, damaged))[0];

@@ -1,4 +1,5 @@
-//! Checkpoints: kept as long as something may go on from them, released when that is durable.
+//! Checkpoints are kept while a trial may resume from them, and released once it is durable that
+//! none will.
 
 use super::*;
 
@@ -21,7 +22,7 @@ fn sorted(states: impl Into<Vec<Digest>>) -> Vec<Digest> {
     states
 }
 
-/// A lone trial over four partitions on one node after so many of its units, and its next try.
+/// A single trial over four partitions on one node after `units` units, and its next attempt.
 fn after(units: usize) -> (Leader, Try) {
     let (mut leader, tries) = Leader::with_nodes(creation(1, 3, 4), [offer(1, 0..4)]);
     let attempt = leader.advance(tries[0], units, 0.5);
@@ -129,7 +130,7 @@ fn a_roll_back_leaves_its_states_to_be_made_again() {
     assert_eq!(kept(&leader), [state(0, 1, 3)]);
 }
 
-/// A lone trial over six partitions of node 1, beside another node, after so many of its units.
+/// A single trial after `units` units. Node 1 holds all six partitions, and node 2 none.
 fn beside_another_node(units: usize) -> (Leader, Try) {
     let (mut leader, tries) = Leader::with_nodes(creation(1, 2, 6), [offer(1, 0..6), offer(1, [])]);
     let attempt = leader.advance(tries[0], units, 0.5);

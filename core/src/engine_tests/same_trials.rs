@@ -1,5 +1,5 @@
-//! Decisions name their inputs: the same trials come of one slot and of many, in whatever order their
-//! units end, and whoever leads. And studies that go on after their end.
+//! Determinism: a study has the same trials on any number of slots, in any order of results, and
+//! across leader changes. Also tests extending studies that have ended.
 
 use super::*;
 use crate::ids::{Epoch, TrialId};
@@ -9,7 +9,7 @@ use crate::space::{Domain, Scale, Space};
 use crate::spec::{Budget, Explore, Inputs, PolicyKind, SamplerKind};
 use crate::value::Config;
 
-/// What a trial was and what it came to.
+/// A trial's configuration, donor, end and last checkpoint.
 type Fate = (Config, Option<(TrialId, Epoch)>, Option<End>, Option<Digest>);
 
 const PARTITIONS: u32 = 2;
@@ -27,7 +27,7 @@ fn searched(trials: u32, epochs: u32, sampler: SamplerKind, policy: PolicyKind) 
     creation
 }
 
-/// What a unit comes to: better for rates near 0.01, later epochs and `a`.
+/// A unit's result: better for rates near 0.01, later epochs and `a`.
 fn result(leader: &Leader, attempt: Try) -> Output {
     let trial = leader.engine.study().trial(attempt.unit.trial).expect("a known trial");
     let rate = trial.config["rate"].as_f64().unwrap_or_default();
@@ -41,8 +41,8 @@ fn result(leader: &Leader, attempt: Try) -> Output {
     output(state, loss)
 }
 
-/// Runs a study to its end on so many slots; `seed` says in which order units end, and when another
-/// leader takes over.
+/// Runs a study to its end. `seed` determines the order in which units finish, and when the leader
+/// changes.
 fn run(leader: &mut Leader, mut tries: Vec<Try>, slots: u32, seed: u64) {
     let mut dice = Random::new(seed);
     while !tries.is_empty() {
@@ -65,7 +65,7 @@ fn run(leader: &mut Leader, mut tries: Vec<Try>, slots: u32, seed: u64) {
     assert!(decisions >= leader.engine.study().trials.len());
 }
 
-/// The seed of a study of which some trials fail in their second epoch.
+/// The seed of a study in which some trials fail in their second epoch.
 const FRAGILE: u64 = 13;
 
 fn diverges(leader: &Leader, unit: Unit) -> bool {
@@ -162,7 +162,7 @@ fn populations_do_too_and_their_trials_go_on_from_better_ones() {
         let population = PolicyKind::Population { size: 8, interval: 2, explore };
         let fates = same_on_any(searched(8, 8, SamplerKind::Sobol, population));
         let clones = fates.iter().filter(|(_, from, ..)| from.is_some()).count();
-        // A quarter goes after epochs 2, 4 and 6.
+        // A quarter is replaced after epochs 2, 4 and 6.
         assert_eq!((fates.len(), clones), (14, 6), "{explore:?}");
         let ends = |end: End| fates.iter().filter(|fate| fate.2 == Some(end.clone())).count();
         assert_eq!((ends(End::Stopped), ends(End::Completed)), (6, 8), "{explore:?}");
@@ -179,7 +179,8 @@ fn a_study_that_has_ended_goes_on_with_a_larger_budget() {
     let budget = Budget { trials: Some(6), epochs: 3, ..few.spec.budget };
     let tries = leader.settle(Event::BudgetWanted(budget));
     run(&mut leader, tries, 2, 2);
-    // Four trials an epoch more, two trials three: two partitions and a validation each.
+    // One more epoch for four trials, and three epochs for two new ones. An epoch is two partitions
+    // and a validation.
     assert_eq!(leader.engine.study().commits - units, 3 * (4 + 2 * 3));
     let (mut whole, tries) =
         Leader::with_nodes(searched(6, 3, SamplerKind::Random, PolicyKind::None), [offered]);

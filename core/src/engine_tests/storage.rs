@@ -1,4 +1,4 @@
-//! Full disks and lost data: a study that cannot go on stands still and says why.
+//! Full disks and lost data: a study that cannot continue pauses with the cause.
 
 use super::*;
 
@@ -102,7 +102,7 @@ fn missing_validation_rows_are_missing_data() {
     assert_eq!(records, [paused_for("validation")]);
 }
 
-/// A study that stands still because partition 1 went with node 2.
+/// A study that is paused because partition 1 was lost with node 2.
 fn without_partition_1() -> Leader {
     let nodes = [offer(1, [0]), offer(1, [1])];
     let (mut leader, tries) = Leader::with_nodes(creation(1, 1, 2), nodes);

@@ -1,10 +1,10 @@
-//! Changes of leader: what a successor takes over, and what it refuses.
+//! Leader changes: what a successor adopts, and what it rejects.
 
 use super::*;
 use crate::spec::PolicyKind;
 
-/// One trial over two partitions on one node of one slot: its first try, under way, and a
-/// successor that has heard of the node. Nothing that the successor wrote is durable.
+/// One trial over two partitions on a single-slot node. Returns its running first attempt, and a
+/// successor that knows the node. None of the successor's records is durable.
 fn succeeded() -> (Try, Leader) {
     let (leader, tries) = Leader::with_nodes(creation(1, 1, 2), [offer(1, [0, 1])]);
     let (mut second, commands) = leader.successor();
@@ -13,7 +13,7 @@ fn succeeded() -> (Try, Leader) {
     (tries[0], second)
 }
 
-/// The same try under the successor.
+/// The same attempt, restarted by the successor.
 fn restarted(attempt: Try) -> Try {
     Try { fence: fence(2, 1), ..attempt }
 }

@@ -79,7 +79,7 @@ fn an_error_that_a_second_node_repeats_after_one_has_worked_is_the_trials() {
     assert_eq!(quarantined(&leader), []);
 }
 
-/// Runs a 3 × 20 grid in which the trials fail that `fails` chooses.
+/// Runs a 3 × 20 grid in which the trials selected by `fails` fail.
 fn grid_with(fails: impl Fn(TrialId) -> bool, sampler: SamplerKind) -> Leader {
     let mut study = creation(60, 1, 1);
     let values = |count: i64| Domain::Choice((0..count).map(Into::into).collect());

@@ -1,9 +1,9 @@
 //! The `free` order: the trial with the most work left goes first, to any idle node that holds one
 //! of its open partitions.
 //!
-//! Where trials are scarce, that alone costs 1.12 of the shortest time for equal trials, because
-//! it breaks up the rotation in which nobody waits for anybody. There, trials first go where the
-//! cycle sends them, and an idle slot is kept for one that the cycle sends there in a moment.
+//! When trials are scarce, that rule alone takes 1.12 times the optimal makespan for equal trials,
+//! because it breaks up the rotation in which no trial waits for another. In that case trials
+//! follow the cycle first, and an idle slot is reserved for a trial that is about to arrive.
 
 use super::{COMPARED_MAX, Candidate, Found, Planner, Situation, rotation_order};
 use crate::ids::{Moment, NodeId, PartitionId, SlotId, TrialId};
@@ -11,12 +11,12 @@ use crate::membership::{Offer, View};
 use crate::unit::Step;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A slot waits for an arriving trial for at most this part of the trial's unit. From 0.15 to 0.4
-/// equal trials gain the same; beyond, studies on uneven nodes begin to lose.
+/// A slot waits for an arriving trial for at most this fraction of the trial's unit. From 0.15 to
+/// 0.4, equal trials gain the same; above that, studies on uneven nodes get slower.
 const PATIENCE: f64 = 0.2;
 
-/// Trials are scarce if there are fewer than this many for each slot: with more there is nearly
-/// always another one to fill the gap.
+/// Trials are scarce if there are fewer than this many for each slot. With more, there is nearly
+/// always another one to fill an idle slot.
 const PLENTY: usize = 2;
 
 impl Planner {
@@ -24,8 +24,8 @@ impl Planner {
         self.ready.len() + self.slots.busy_len() < PLENTY * view.slots_len()
     }
 
-    /// The node for which a trial waits where trials are scarce: the one where it is, else an idle
-    /// one to which the cycle sends it.
+    /// A trial's home when trials are scarce: preferably the node that has its checkpoint, else an
+    /// idle holder of its next partition in the cycle.
     pub(super) fn home_in_free_order(
         &self,
         candidate: &Candidate,
@@ -43,7 +43,7 @@ impl Planner {
             .or_else(|| cycle().next())
     }
 
-    /// The trial that goes first of those that this slot could serve.
+    /// The highest-priority trial that this slot could run.
     pub(super) fn find_in_free_order(&self, slot: SlotId, situation: &Situation<'_>) -> Found {
         let view = situation.view;
         let Some(node) = view.node(slot.node) else { return Found::Nothing(None) };
@@ -56,7 +56,7 @@ impl Planner {
         let Some(waiting) = self.ready.first_for(steps, situation.deferred_too) else {
             return Found::Nothing(None);
         };
-        // It does not hop without need.
+        // Avoid an unnecessary hop.
         let candidate = &waiting.candidate;
         let serves = |node: &NodeId| candidate.steps.iter().any(|step| view.serves(*node, *step));
         let there = candidate.place.filter(serves).and_then(|node| self.slots.first_idle(node));
@@ -64,17 +64,17 @@ impl Planner {
     }
 }
 
-/// A trial that is busy and will be ready soon.
+/// A running trial that will be ready soon.
 #[derive(Debug, Clone, Copy)]
 struct Arrival {
-    /// What the cycle would have it do next.
+    /// Its next step in the cycle.
     step: Step,
     at: Moment,
     /// Expected duration of its next unit in milliseconds, on a node of ordinary speed.
     cost: f64,
 }
 
-/// Where the cycle will send the trials that are busy.
+/// The expected next steps and arrival times of running trials.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     trials: BTreeMap<TrialId, Arrival>,
@@ -82,7 +82,7 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    /// A trial begins `step`, which is expected to take `millis`.
+    /// Notes that a trial starts `step`, which is expected to take `millis`.
     pub(super) fn expect(
         &mut self,
         candidate: &Candidate,
@@ -107,7 +107,8 @@ impl Arrivals {
         }
     }
 
-    /// Until when an idle slot of a node is kept for a trial that comes in a moment, if it is.
+    /// Until when an idle slot of `node` is reserved for a trial that is about to arrive, if at
+    /// all.
     fn kept_until(&self, held: &Offer, node: NodeId, situation: &Situation<'_>) -> Option<Moment> {
         let steps = self.steps.iter().filter(|(step, _)| held.rank(**step).is_some());
         let soon = steps.flat_map(|(_, expected)| expected.iter().take(COMPARED_MAX));
@@ -121,7 +122,7 @@ impl Arrivals {
     }
 }
 
-/// What the cycle has a trial do after `step`.
+/// The step that follows `step` in the trial's cycle.
 fn next_in_cycle(candidate: &Candidate, step: Step, partitions: u32) -> Option<Step> {
     let at = candidate.steps.iter().position(|open| *open == step)?;
     let first = |order: &mut dyn Iterator<Item = PartitionId>| order.next().map(Step::Train);

@@ -1,6 +1,6 @@
-//! Whole studies in a loop without anything but the planner: the time until the last trial is
-//! done, over the lower bound max(busiest slot, longest trial), with the durations that were drawn
-//! (open shop, as in Nakandala et al., "Cerebro", VLDB 2020, section 5.1).
+//! Simulates whole studies with only the planner, and measures the makespan relative to the lower
+//! bound max(busiest slot, longest trial) for the sampled durations (open shop, as in Nakandala et
+//! al., "Cerebro", VLDB 2020, section 5.1).
 
 use super::{Assignment, Candidate, Planner, Situation, URGENT, open_steps};
 use crate::ids::{Moment, NodeId, PartitionId, SlotId, TrialId};
@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const EPOCHS: u32 = 5;
 /// Milliseconds of an ordinary unit, for the planner's estimates.
 const UNIT_MILLIS: f64 = 1000.0;
-/// Validation takes this part of a training unit.
+/// The duration of a validation, relative to a training unit.
 const VALIDATION: f64 = 0.25;
-/// A unit takes up to this part more or less than expected.
+/// The maximum relative deviation of a unit's duration.
 const JITTER: f64 = 0.03;
 
 /// How durations of units differ.
@@ -29,7 +29,7 @@ pub enum Costs {
     Nodes,
 }
 
-/// A trial on its way.
+/// A simulated trial.
 #[derive(Debug, Clone)]
 struct Runner {
     size: f64,
@@ -49,7 +49,7 @@ struct Race {
     planner: Planner,
     partitions: u32,
     runners: Vec<Runner>,
-    /// Until when, and what.
+    /// Each busy slot's end time and assignment.
     running: BTreeMap<SlotId, (f64, Assignment)>,
     busy: BTreeMap<NodeId, f64>,
     now: f64,
@@ -113,7 +113,7 @@ impl Race {
             }
             let first = self.running.values().min_by(|a, b| a.0.total_cmp(&b.0));
             let Some((end, assignment)) = first.copied() else { break };
-            // A slot may lose its patience before.
+            // A slot's idle timeout may expire first.
             let wakes = self.planner.wake_at().map(|at| at.0 as f64 / UNIT_MILLIS);
             if let Some(at) = wakes.filter(|at| *at < end) {
                 self.now = self.now.max(at);
@@ -209,7 +209,7 @@ impl Race {
     }
 }
 
-/// Who orders the units.
+/// The scheduler to simulate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheduler {
     /// Our planner.
@@ -236,7 +236,7 @@ mod tests {
 
     const DRAWS: u64 = 8;
 
-    /// The mean over some draws.
+    /// The mean over several seeds.
     fn ratio(order: Order, costs: Costs, size: (u32, u32), replicas: u32) -> f64 {
         let ratios =
             (0..DRAWS).map(|seed| Race::new(order, costs, size, replicas, seed).run().ratio());

@@ -1,5 +1,5 @@
-//! The trials that are ready: each in the line of one node, its home, and listed by what it may do
-//! next. Nothing is decided here.
+//! An index of the ready trials, by their home node's queue and by their possible next steps. Makes
+//! no decisions.
 
 use super::{Candidate, DEFERRED, URGENT};
 use crate::ids::{NodeId, TrialId};
@@ -7,12 +7,13 @@ use crate::spec::Order;
 use crate::unit::Step;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// After so many rounds of all trials a hop counts no longer against a trial. Fewer rounds cost
-/// hops without need.
+/// After this many rounds of all trials, needing a hop no longer lowers a trial's priority. Fewer
+/// rounds cause unnecessary hops.
 const ROUNDS: u64 = 4;
 
-/// Who goes first: in `rotation` whoever has waited longest, in `free` whoever has most work left;
-/// what was lost before all, then what a policy has chosen, what is put off behind all.
+/// A trial's priority; smaller goes first. Lost units come first, then promoted trials, then the
+/// rest, then deferred trials. Within a class, `rotation` prefers the longest wait and `free` the
+/// most remaining work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     class: u8,
@@ -33,7 +34,7 @@ impl Rank {
         match order {
             Order::Rotation => Self { class, done: 0, since, trial },
             Order::Free => {
-                // Numbers above zero are in the order of their bits.
+                // Non-negative floats sort like their bit patterns.
                 let done = u64::MAX - candidate.remaining.max(0.0).to_bits();
                 Self { class, done, since, trial }
             }
@@ -49,19 +50,19 @@ impl Rank {
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) candidate: Candidate,
-    /// In whose line it waits; `None` if no living node has its data.
+    /// The node in whose queue it waits; `None` if no live node has its data.
     pub(super) home: Option<NodeId>,
     rank: Rank,
-    /// Whether its checkpoint is still to come to its home.
+    /// Whether its checkpoint still has to be copied to its home.
     hops: bool,
 }
 
-/// Who waits for a node.
+/// The trials that wait for one node.
 #[derive(Debug, Default)]
 struct Line {
     staying: BTreeSet<Rank>,
     hopping: BTreeSet<Rank>,
-    /// Expected work of all of them on a node of ordinary speed.
+    /// Their total expected work on a node of ordinary speed.
     micros: u64,
 }
 
@@ -81,10 +82,10 @@ pub(super) struct Ready {
     order: Order,
     trials: BTreeMap<TrialId, Waiting>,
     lines: BTreeMap<Option<NodeId>, Line>,
-    /// By what they may do next.
+    /// Indexed by possible next step.
     steps: BTreeMap<Step, BTreeSet<Rank>>,
     deferred: BTreeSet<TrialId>,
-    /// The largest `since` of any trial that was not put off.
+    /// The largest `since` of any trial that is not deferred.
     newest: u64,
 }
 
@@ -151,7 +152,7 @@ impl Ready {
         self.trials.is_empty()
     }
 
-    /// A copy of a trial's checkpoint has come to `node`.
+    /// Notes that `node` has received a copy of a trial's checkpoint.
     pub(super) fn copied(&mut self, trial: TrialId, node: NodeId) {
         let Some(waiting) = self.trials.get_mut(&trial) else { return };
         waiting.candidate.copies.insert(node);
@@ -163,10 +164,10 @@ impl Ready {
         }
     }
 
-    /// Who goes first at `node`, where `busy` slots run something: a trial that need not hop, then
-    /// the one that has waited longest, ties by number. But not for ever: where hops are made ahead
-    /// of time hardly a trial needs one any more, and one whose hop was lost with a node would wait
-    /// for the end of all others.
+    /// The next trial for `node`, given that `busy` slots are running. Prefers a trial that needs
+    /// no hop, then the longest wait, then the lowest id. The first preference expires to prevent
+    /// starvation: with prefetching hardly any trial needs a hop, and one whose copy was lost with
+    /// a node would wait until all others end.
     pub(super) fn first(&self, node: NodeId, busy: usize, deferred_too: bool) -> Option<TrialId> {
         let line = self.lines.get(&Some(node))?;
         let round = (self.len() + busy) as u64;
@@ -178,7 +179,7 @@ impl Ready {
         (deferred_too || !deferred).then_some(rank.trial)
     }
 
-    /// All who wait for a node, or for one that has their data.
+    /// The trials in a node's queue, or with `None` those whose data has no holder.
     pub(super) fn line(&self, home: Option<NodeId>) -> impl Iterator<Item = TrialId> {
         let line = self.lines.get(&home).into_iter();
         line.flat_map(|line| line.staying.iter().chain(&line.hopping)).map(|rank| rank.trial)
@@ -188,17 +189,17 @@ impl Ready {
         self.lines.get(&Some(node)).map_or(0, Line::len)
     }
 
-    /// Expected work of those who wait for `node`, at ordinary speed.
+    /// The expected work in the queue of `node`, at ordinary speed.
     pub(super) fn line_millis(&self, node: NodeId) -> f64 {
         self.lines.get(&Some(node)).map_or(0.0, |line| line.micros as f64 / 1e3)
     }
 
-    /// Whether a trial may do this next.
+    /// Whether some ready trial can take this step next.
     pub(super) fn is_wanted(&self, step: Step) -> bool {
         self.steps.contains_key(&step)
     }
 
-    /// Of all steps that somebody may do next those that are among `held`.
+    /// The steps that some ready trial can take next and whose data is in `held`.
     pub(super) fn wanted<'a>(
         &'a self,
         held: &'a crate::membership::Offer,
@@ -210,14 +211,14 @@ impl Ready {
         }
     }
 
-    /// The trials that may do `step` next, the last in line first.
+    /// The trials that can take `step` next, lowest priority first.
     pub(super) fn last(&self, step: Step, deferred_too: bool) -> impl Iterator<Item = &Waiting> {
         let ranks = self.steps.get(&step).into_iter().flat_map(|ranks| ranks.iter().rev());
         let ranks = ranks.skip_while(move |rank| !deferred_too && rank.is_deferred());
         ranks.map(|rank| &self.trials[&rank.trial])
     }
 
-    /// The trial that goes first of those that may do one of these steps next.
+    /// The highest-priority trial that can take one of these steps next.
     pub(super) fn first_for(
         &self,
         steps: impl Iterator<Item = Step>,
@@ -228,7 +229,7 @@ impl Ready {
         first.map(|rank| &self.trials[&rank.trial])
     }
 
-    /// The trials that are put off.
+    /// The deferred trials.
     pub(super) fn deferred(&self) -> Vec<TrialId> {
         self.deferred.iter().copied().collect()
     }

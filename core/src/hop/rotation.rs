@@ -1,11 +1,11 @@
-//! The `rotation` order. A trial has one next step and waits for one node that can do it: the node
-//! where the trial is, if that holds the partition, else the first holder, unless that has much more
-//! to do than another one.
+//! The `rotation` order. A trial has one next step and waits for one node that can run it: the node
+//! that has its checkpoint, if that holds the partition, else the primary holder, unless that is
+//! much busier than another holder.
 //!
-//! Another holder takes the trial over only where waiting would cost more than the detour, or where
-//! its slot has been idle for longer than the rotation leaves any slot idle: a node that has come in
-//! mid-study is the home of no trial, and trials that stay where they are would never visit it.
-//! Among several studies a slot is not left to others that this one has a right to.
+//! Another holder steals the trial only if waiting would cost more than the detour, or if its slot
+//! has been idle for longer than the rotation ever leaves a slot idle. A node that joins mid-study
+//! is no trial's home, and would otherwise never be visited. When studies compete, an idle slot
+//! steals at once, so that this study does not lose its share.
 
 use super::ready::Waiting;
 use super::{COMPARED_MAX, Candidate, Found, Planner, Situation};
@@ -15,16 +15,16 @@ use crate::ids::{Moment, NodeId, SlotId, TrialId};
 /// other node. Taking any idle holder at once costs 1.03 to 1.15 of the makespan.
 const DETOUR: f64 = 2.0;
 
-/// A slot that has been idle for this many times a trial's unit takes it over from a busy node.
-/// Less costs equal trials on equal nodes hops and time; they leave no slot idle for so long.
+/// A slot that has been idle for this many times a trial's unit steals it from a busy node. A lower
+/// value costs hops and time with equal trials on equal nodes, which never leave a slot idle this
+/// long.
 const IDLE: f64 = 1.0;
 
-/// But not before so many milliseconds: where units are shorter, what passes between them is no sign
-/// of anything.
+/// The minimum idle time before stealing: gaps between shorter units are noise.
 pub(super) const IDLE_MILLIS_MIN: f64 = 100.0;
 
 impl Planner {
-    /// The node for which a trial waits.
+    /// The node in whose queue a trial waits.
     pub(super) fn home_in_rotation(
         &self,
         candidate: &Candidate,
@@ -36,7 +36,7 @@ impl Planner {
         }
         let first = view.holders(step).next()?;
         let wait = self.wait_at(first, situation);
-        // It hops anyway: where many hold the data, not all to the first one.
+        // It has to hop anyway, so spread the load over the holders.
         let holders = view.holders_len(step).max(1) as u32;
         let others = view.holders_from(step, candidate.trial.0 % holders).take(COMPARED_MAX);
         let others = others.filter(|node| *node != first).filter_map(|node| {
@@ -47,7 +47,7 @@ impl Planner {
         Some(least.map_or(first, |(_, node)| node))
     }
 
-    /// The trial that an idle slot takes over from another node: from the busiest of them.
+    /// The trial that an idle slot steals: the one with the longest expected wait.
     pub(super) fn find_in_rotation(&self, slot: SlotId, situation: &Situation<'_>) -> Found {
         let node = situation.view.node(slot.node);
         let (Some(node), Some(since)) = (node, self.slots.idle_since(slot)) else {
@@ -73,7 +73,7 @@ impl Planner {
         best.map_or(Found::Nothing(until), |(_, trial)| Found::Trial(trial, slot))
     }
 
-    /// How long a trial would wait if all others in its line went before it.
+    /// How long a trial would wait if all others in its queue went first.
     fn wait_of(&self, waiting: &Waiting, situation: &Situation<'_>) -> f64 {
         let Some(home) = waiting.home else { return 0.0 };
         let slots = situation.view.node(home).map_or(1, |node| node.offer.slots.max(1));

@@ -1,35 +1,36 @@
-//! Which slots are short of work: for how long each has lately stood idle while trials waited for
-//! other nodes. That is forgotten slowly, so that a slot whose node holds less than its share of
-//! the data does not wait for a unit's time before each trial that it takes over.
+//! Tracks starved slots: how long each has recently been idle while trials waited for other nodes.
+//! The total decays slowly, so that a slot whose node holds less than its share of the data does
+//! not idle for a whole unit before each trial that it steals.
 
 use crate::ids::{Moment, SlotId};
 use std::collections::BTreeMap;
 
-/// So much of the time that passes is forgotten: more than equal trials on equal nodes leave their
-/// slots idle, and about as much as a slot that is short of work stays idle.
+/// The decay per elapsed millisecond: more than the idle share of equal trials on equal nodes, and
+/// about that of a starved slot.
 const FORGOTTEN: f64 = 0.03;
 
-/// What is known of slots that were short of work when they last became busy.
+/// The starvation time of slots, as of when they last became busy.
 #[derive(Debug, Default)]
 pub(super) struct Shortage {
-    /// For how many milliseconds, at that moment.
+    /// Starvation in milliseconds, and when it was measured.
     slots: BTreeMap<SlotId, (f64, Moment)>,
-    /// Milliseconds in which trials have waited, up to `since`, if they wait now.
+    /// The total milliseconds in which trials were waiting, excluding the current period, which
+    /// started at `since`.
     waited: u64,
     since: Option<Moment>,
 }
 
-/// What a slot was like when it became idle.
+/// A snapshot from when a slot became idle.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Mark {
-    /// For how many milliseconds it had been short of work.
+    /// Its starvation at that time.
     pub(super) millis: f64,
     at: Moment,
     waited: u64,
 }
 
 impl Shortage {
-    /// Whether trials wait from now on.
+    /// Notes whether any trial is waiting from now on.
     pub(super) fn note_waiting(&mut self, waiting: bool, now: Moment) {
         if waiting != self.since.is_some() {
             self.waited = self.waited_by(now);
@@ -41,14 +42,14 @@ impl Shortage {
         self.waited + self.since.map_or(0, |since| now.millis_since(since))
     }
 
-    /// A slot has become idle.
+    /// Notes that a slot has become idle.
     pub(super) fn begin(&mut self, slot: SlotId, now: Moment) -> Mark {
         let known = self.slots.remove(&slot);
         let left = known.map_or(0.0, |(millis, at)| millis - forgotten(at, now));
         Mark { millis: left.max(0.0), at: now, waited: self.waited_by(now) }
     }
 
-    /// It is busy again. No slot is thought to be short of more than `millis_max`.
+    /// Notes that a slot is busy again. Its starvation is capped at `millis_max`.
     pub(super) fn end(&mut self, slot: SlotId, mark: Mark, now: Moment, millis_max: f64) {
         let gained = (self.waited_by(now) - mark.waited) as f64;
         let millis = mark.millis + gained - forgotten(mark.at, now);
@@ -57,7 +58,6 @@ impl Shortage {
         }
     }
 
-    /// What was before counts no more.
     pub(super) fn clear(&mut self) {
         self.slots.clear();
     }

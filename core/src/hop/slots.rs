@@ -1,5 +1,5 @@
-//! The slots: what they run until when, or for how long they have been idle. Remembers which idle
-//! slots have to look for a trial, and which have looked in vain and wait until something changes.
+//! The planner's slots: how long each will be busy, or has been idle. Tracks which idle slots must
+//! search for a trial, and which have found none and sleep until something changes.
 
 use super::rotation::IDLE_MILLIS_MIN;
 use super::shortage::{Mark, Shortage};
@@ -8,10 +8,10 @@ use crate::ids::{Moment, NodeId, SlotId};
 use crate::unit::Step;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A slot is not thought to be short of more than so many units.
+/// Caps a slot's starvation, in unit durations.
 const SHORTAGE_UNITS_MAX: f64 = 2.0;
 
-/// A unit under way, as far as the planner cares.
+/// The timing of a running unit.
 #[derive(Debug, Clone, Copy)]
 struct Busy {
     since: Moment,
@@ -30,10 +30,10 @@ impl Busy {
 /// A slot without a unit.
 #[derive(Debug)]
 struct Idle {
-    /// Since when it counts as idle: earlier than it is if it has been short of work lately.
+    /// Since when it counts as idle; backdated if it has recently been starved.
     since: Moment,
     mark: Mark,
-    /// Under what it is listed while it waits.
+    /// The steps under which it is listed in `waiting`.
     steps: Vec<Step>,
 }
 
@@ -42,13 +42,13 @@ struct Idle {
 pub(super) struct Slots {
     busy: BTreeMap<SlotId, Busy>,
     idle: BTreeMap<SlotId, Idle>,
-    /// Idle slots that have to look at the line of their node.
+    /// Idle slots that must check their own node's queue.
     unseen: BTreeSet<SlotId>,
-    /// Idle slots that have to look at trials of other nodes.
+    /// Idle slots that must try to steal from other nodes.
     looking: BTreeSet<SlotId>,
-    /// Idle slots that have found nothing, by what their nodes hold, longest idle first.
+    /// Idle slots that have found nothing, by the steps that their nodes hold, longest idle first.
     waiting: BTreeMap<Step, BTreeSet<(Moment, SlotId)>>,
-    /// When slots will have been idle for long enough to take a trial over.
+    /// When slots will have been idle for long enough to steal a trial.
     patience: Deadlines<SlotId>,
     shortage: Shortage,
 }
@@ -58,7 +58,7 @@ fn slots_of(node: NodeId) -> std::ops::RangeInclusive<SlotId> {
 }
 
 impl Slots {
-    /// A slot runs something that is expected to take so long. What it waited for, if it did.
+    /// Marks a slot as busy for an expected `millis`. Returns the steps that it was waiting for.
     pub(super) fn occupy(&mut self, slot: SlotId, millis: f64, now: Moment) -> Vec<Step> {
         self.busy.insert(slot, Busy { since: now, millis });
         let Some(idle) = self.close(slot) else { return Vec::new() };
@@ -67,7 +67,8 @@ impl Slots {
         idle.steps
     }
 
-    /// A slot runs nothing any more; it counts as idle `since` then if it takes units at all.
+    /// Marks a slot as no longer busy. It counts as idle from `since`, which is `None` if it takes
+    /// no units.
     pub(super) fn release(&mut self, slot: SlotId, since: Option<Moment>, now: Moment) {
         self.busy.remove(&slot);
         let Some(since) = since.filter(|_| !self.idle.contains_key(&slot)) else { return };
@@ -98,7 +99,7 @@ impl Slots {
         }
     }
 
-    /// A node has so many slots for units now, and perhaps other data than before.
+    /// Sets a node's number of usable slots. Its data may have changed too.
     pub(super) fn open(&mut self, node: NodeId, slots: u32, since: Moment, now: Moment) {
         let known: Vec<SlotId> = self.idle.range(slots_of(node)).map(|(slot, _)| *slot).collect();
         for slot in known {
@@ -115,7 +116,7 @@ impl Slots {
         }
     }
 
-    /// What an idle slot has found out counts no more.
+    /// Makes an idle slot search again from the start.
     fn look_anew(&mut self, slot: SlotId) {
         let Some(idle) = self.idle.get_mut(&slot) else { return };
         let (since, steps) = (idle.since, std::mem::take(&mut idle.steps));
@@ -125,7 +126,7 @@ impl Slots {
         self.unseen.insert(slot);
     }
 
-    /// All idle slots are as if they had just become so.
+    /// Treats all idle slots as if they had just become idle.
     pub(super) fn restart(&mut self, now: Moment) {
         self.shortage.clear();
         let idle: Vec<SlotId> = self.idle.keys().copied().collect();
@@ -135,7 +136,7 @@ impl Slots {
         }
     }
 
-    /// An idle slot of `node` has to look at its line; false if it has none besides those that do.
+    /// Makes one more idle slot of `node` check its queue. Returns false if there is none.
     pub(super) fn look_at_line(&mut self, node: NodeId) -> bool {
         let mut idle = self.idle.range(slots_of(node)).map(|(slot, _)| *slot);
         let other = idle.find(|slot| !self.unseen.contains(slot));
@@ -143,7 +144,7 @@ impl Slots {
         other.is_some()
     }
 
-    /// The slot that has waited longest of those that could do `step` has to look again.
+    /// Wakes the longest-idle slot that could run `step`.
     pub(super) fn look_for(&mut self, step: Step) {
         let longest = self.waiting.get(&step).and_then(|waiting| waiting.first());
         if let Some((_, slot)) = longest.copied() {
@@ -152,13 +153,13 @@ impl Slots {
         }
     }
 
-    /// There is nothing in the line of the slot's node.
+    /// Makes a slot try to steal, because its own node's queue has nothing for it.
     pub(super) fn look_elsewhere(&mut self, slot: SlotId) {
         self.looking.insert(slot);
     }
 
-    /// Those whose patience has come to an end have to look again; all, if others would take the
-    /// slots.
+    /// Wakes the slots whose idle timeout has expired. With `all`, used when studies compete, wakes
+    /// every slot that has a timeout.
     pub(super) fn wake(&mut self, now: Moment, all: bool) {
         let until = if all { Moment(u64::MAX) } else { now };
         while let Some(slot) = self.patience.pop_due(until) {
@@ -174,7 +175,8 @@ impl Slots {
         self.looking.pop_first()
     }
 
-    /// An idle slot has found nothing; `until` then, or until something changes about `steps`.
+    /// Puts an idle slot that has found nothing to sleep until `until`, or until one of `steps` is
+    /// in demand.
     pub(super) fn wait(
         &mut self,
         slot: SlotId,

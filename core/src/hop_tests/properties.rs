@@ -1,9 +1,9 @@
-//! What holds of every plan, whatever the problem.
+//! Properties of every plan.
 
 use super::*;
 use proptest::prelude::*;
 
-/// A cluster and trials, drawn small enough that slots, trials and partitions are contended.
+/// A random cluster and trials, small enough that slots, trials and partitions are contended.
 #[derive(Debug, Clone)]
 struct Drawn {
     view: View,
@@ -134,7 +134,8 @@ proptest! {
     fn in_free_order_no_slot_idles_beside_a_trial_that_it_could_serve(
         mut drawn in any_problem(),
     ) {
-        // On a node that is much faster than others a trial is done at once, and waited for.
+        // On a much faster node a trial finishes almost at once, so a slot would be reserved for
+        // it.
         drawn.slowness.clear();
         let plan = solve(Order::Free, &drawn);
         for idle in idle_slots(&drawn, &plan) {

@@ -1,4 +1,4 @@
-//! The auditor's account of one trial: what is committed, what state it is in, what is decided.
+//! The auditor's state for one trial: its commits, checkpoints and decisions.
 
 use super::{Violation, require};
 use crate::ids::{Digest, Epoch, PartitionId, Seq};
@@ -7,18 +7,18 @@ use crate::trial::Trial;
 use crate::unit::{Step, Unit};
 use std::collections::BTreeMap;
 
-/// For how many epochs states are remembered: longer than a trial remembers its checkpoints.
+/// For how many epochs checkpoints are remembered: longer than a trial itself remembers them.
 const EPOCHS: u32 = 9;
 
-/// What the auditor knows of a trial under way.
+/// What the auditor knows about an active trial.
 #[derive(Debug, Clone)]
 pub(super) struct Account {
     epoch: Epoch,
     visited: Vec<PartitionId>,
-    /// What the epoch before visited.
+    /// The partitions visited in the previous epoch.
     earlier: Vec<PartitionId>,
     validated: bool,
-    /// States by progress: (epoch, partitions visited in it).
+    /// Checkpoints by (epoch, number of partitions visited in it).
     states: BTreeMap<(Epoch, u32), Digest>,
     newest_record: Seq,
 }
@@ -36,7 +36,7 @@ impl Account {
         }
     }
 
-    /// A trial that an earlier leader left.
+    /// A trial that is taken over with its existing progress.
     pub(super) fn of(trial: &Trial) -> Self {
         let states = trial.checkpoints.iter().map(|c| ((c.epoch, c.visited), c.state)).collect();
         Self {
@@ -49,7 +49,7 @@ impl Account {
         }
     }
 
-    /// Nothing of the trial starts before record `seq` is durable.
+    /// Requires record `seq` to be durable before any unit of the trial starts.
     pub(super) fn wait_for(&mut self, seq: Seq) {
         self.newest_record = seq;
     }
@@ -58,12 +58,12 @@ impl Account {
         self.newest_record
     }
 
-    /// The newest committed state.
+    /// The newest committed checkpoint.
     pub(super) fn state(&self) -> Option<Digest> {
         self.states.last_key_value().map(|(_, state)| *state)
     }
 
-    /// Whether `unit` is one that may come next.
+    /// Checks that `unit` is a valid next unit.
     pub(super) fn check_next(&self, unit: &Unit, partitions: u32) -> Result<(), Violation> {
         require(1, unit.epoch == self.epoch && !self.validated, || {
             format!("{unit}, but the trial is in {}, validated: {}", self.epoch, self.validated)

@@ -1,4 +1,4 @@
-//! The auditor's accounts of all trials under way, and which of them are in which state.
+//! The auditor's accounts of all active trials, also indexed by their newest checkpoint.
 
 use super::Violation;
 use super::account::Account;
@@ -21,12 +21,12 @@ impl Accounts {
         Self { states: states.collect(), trials }
     }
 
-    /// A trial is proposed by record `seq`.
+    /// Opens the account of a trial proposed by record `seq`.
     pub(super) fn open(&mut self, trial: TrialId, seq: Seq) {
         self.trials.insert(trial, Account::new(seq));
     }
 
-    /// Trials are under way since record `seq` that have states already.
+    /// Opens accounts for the trials with existing checkpoints that record `seq` has activated.
     pub(super) fn open_others(&mut self, study: &Study, seq: Seq) {
         for trial in study.active() {
             if self.trials.contains_key(&trial.id) {
@@ -39,7 +39,7 @@ impl Accounts {
         }
     }
 
-    /// A trial has ended.
+    /// Closes the account of a trial that has ended.
     pub(super) fn close(&mut self, trial: TrialId) {
         let state = self.trials.remove(&trial).and_then(|account| account.state());
         if let Some(state) = state {
@@ -51,7 +51,7 @@ impl Accounts {
         self.trials.get(&trial)
     }
 
-    /// Something happens to a trial. If there is no such trial, invariant `number` is broken.
+    /// Applies a change to a trial's account. An unknown trial violates invariant `number`.
     pub(super) fn change(
         &mut self,
         trial: TrialId,
@@ -71,12 +71,12 @@ impl Accounts {
         outcome
     }
 
-    /// Nothing starts before record `seq` is durable.
+    /// Requires record `seq` to be durable before any unit starts.
     pub(super) fn all_wait_for(&mut self, seq: Seq) {
         self.trials.values_mut().for_each(|account| account.wait_for(seq));
     }
 
-    /// A trial that is in this state.
+    /// A trial whose newest checkpoint is `state`.
     pub(super) fn at(&self, state: &Digest) -> Option<TrialId> {
         let trials = (*state, TrialId(0))..=(*state, TrialId(u32::MAX));
         self.states.range(trials).next().map(|(_, trial)| *trial)

@@ -1,10 +1,10 @@
-//! What runs, as far as the auditor can see.
+//! The running attempts, as the auditor observes them.
 
 use crate::engine::Try;
 use crate::ids::{NodeId, SlotId, TrialId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The units under way, by slot and by trial.
+/// The running attempts, by slot and by trial.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Running {
     slots: BTreeMap<SlotId, Try>,
@@ -36,7 +36,7 @@ impl Running {
         self.trials.remove(&trial);
     }
 
-    /// A node has only its first `slots` slots left.
+    /// Ends the attempts on all but the first `slots` slots of a node.
     pub(super) fn end_on(&mut self, node: NodeId, slots: u32) {
         let gone = SlotId { node, index: slots }..=SlotId { node, index: u32::MAX };
         let gone: Vec<SlotId> = self.slots.range(gone).map(|(slot, _)| *slot).collect();
@@ -47,7 +47,7 @@ impl Running {
         self.slots.get(&slot)
     }
 
-    /// What a trial runs.
+    /// A trial's running attempts.
     pub(super) fn of(&self, trial: TrialId) -> Vec<&Try> {
         self.trials.get(&trial).into_iter().flatten().filter_map(|slot| self.on(*slot)).collect()
     }

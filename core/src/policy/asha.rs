@@ -1,18 +1,18 @@
 //! Asynchronous successive halving in its stopping form (Li et al., "A System for Massively
 //! Parallel Hyperparameter Tuning", MLSys 2020, section 3; the stopping variant as in Syne Tune
-//! and Optuna): nobody waits at a rung, and no stopped trial is revived.
+//! and Optuna): no trial waits at a rung, and no pruned trial is revived.
 
 use super::{Boundary, Policy};
 use crate::ids::{Epoch, TrialId};
 use crate::record::Decision;
 
-/// Rungs at `min_epochs · eta^k`. At its rung a trial goes on if and only if it is among the best
+/// Rungs at `min_epochs · eta^k`. At a rung a trial continues if and only if it is among the best
 /// max(1, ⌊n / eta⌋) of the n trials that have reached the rung so far, itself included.
 #[derive(Debug, Clone, Copy)]
 pub struct Asha {
     /// The first rung, in epochs; at least 1.
     pub min_epochs: u32,
-    /// One in `eta` passes; at least 2.
+    /// The reduction factor: one trial in `eta` passes; at least 2.
     pub eta: u32,
 }
 

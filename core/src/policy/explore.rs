@@ -1,4 +1,5 @@
-//! New settings for a trial that goes on from another one's state: what shapes that state stays.
+//! The explore step of PBT and PB2: new hyperparameters for a trial that starts from a donor's
+//! checkpoint. Parameters that shape the checkpoint stay fixed.
 
 use crate::random::Random;
 use crate::search::{Progress, Standpoint};
@@ -8,18 +9,18 @@ use crate::value::{Config, Value};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// So often settings are drawn anew that break a constraint.
+/// How often a configuration that violates a constraint is redrawn.
 const DRAWS_MAX: usize = 100;
-/// So many settings are compared.
+/// How many candidates PB2 scores.
 const CANDIDATES: usize = 300;
 
-/// The settings of the other trial, and which of them may change.
+/// The donor's configuration, and which of its parameters may change.
 pub(super) struct Settings<'a> {
     study: &'a Study,
     donor: &'a Config,
-    /// Where they lie.
+    /// The donor's position in the unit cube.
     point: Point,
-    /// Those that stay.
+    /// The parameters that must not change.
     kept: BTreeSet<&'a str>,
 }
 
@@ -30,7 +31,7 @@ impl<'a> Settings<'a> {
         Self { study, donor, point: search.space.point_of(donor), kept }
     }
 
-    /// Somewhat other settings.
+    /// PBT: a random perturbation of the donor's configuration.
     pub(super) fn perturbed(&self, dice: &mut Random) -> Config {
         let other = |dice: &mut Random, at, domain: &Domain, value: &Value| {
             nearby(domain, value, dice).unwrap_or(self.point[at])
@@ -39,8 +40,8 @@ impl<'a> Settings<'a> {
         drawn.unwrap_or_else(|| self.donor.clone())
     }
 
-    /// Those with which most progress is expected, after what others gained with theirs. `siblings`
-    /// go on from the same epoch: their settings need not be tried twice.
+    /// PB2: the candidate with the best predicted improvement, given the observed `progress`.
+    /// `siblings` start from the same epoch, so their configurations need not be tried again.
     pub(super) fn most_promising(
         &self,
         progress: &Progress,
@@ -64,7 +65,7 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// A point with `other` coordinates for the settings that may change.
+    /// A point whose mutable coordinates are drawn by `other`.
     fn drawn(
         &self,
         dice: &mut Random,
@@ -75,7 +76,7 @@ impl<'a> Settings<'a> {
             if self.kept.contains(name.as_str()) {
                 return self.point[at];
             }
-            // What is not there may be once others have changed.
+            // A parameter that is inactive in the donor may become active when others change.
             let value = self.donor.get(name).filter(|_| !self.point[at].is_nan());
             match value {
                 Some(value) => other(dice, at, domain, value),
@@ -85,7 +86,7 @@ impl<'a> Settings<'a> {
         domains.map(place).collect()
     }
 
-    /// The whole configuration at a point; `None` if it breaks a constraint.
+    /// The full configuration at a point; `None` if it violates a constraint.
     fn config_at(&self, point: &[f64]) -> Option<Config> {
         let spec = &self.study.creation.spec;
         let mut config = spec.models.complete(spec.search.space.config_at(point));
@@ -98,7 +99,7 @@ impl<'a> Settings<'a> {
     }
 }
 
-/// These parameters, and those that decide whether they are there.
+/// These parameters, and those that they are conditional on.
 fn with_conditions<'a>(space: &'a Space, names: &'a BTreeSet<String>) -> BTreeSet<&'a str> {
     let mut all: BTreeSet<&str> = BTreeSet::new();
     let mut next: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -111,8 +112,9 @@ fn with_conditions<'a>(space: &'a Space, names: &'a BTreeSet<String>) -> BTreeSe
     all
 }
 
-/// One in four values is drawn anew; of the others, real numbers become a fifth more or less, and what
-/// is one of several in order moves by a tenth of them, or to its neighbour. `None` for what stays.
+/// PBT's perturbation of one value, as a unit coordinate. It is resampled with probability 0.25.
+/// Otherwise a real number is scaled by 0.8 or 1.2, and an ordinal moves by a tenth of its range or
+/// at least one step. `None` if the value stays.
 fn nearby(domain: &Domain, value: &Value, dice: &mut Random) -> Option<f64> {
     if dice.chance(0.25) {
         return Some(dice.real());

@@ -1,4 +1,4 @@
-//! Pruning with several objectives: a trial competes by its place among the Pareto fronts.
+//! Pruning with several objectives: trials are ranked by Pareto front, then by crowding distance.
 
 use super::Boundary;
 use crate::ids::TrialId;
@@ -12,8 +12,8 @@ impl Boundary<'_> {
         spec.search.prunes_by_front == Some(true) && !spec.others.is_empty()
     }
 
-    /// How many of `trials` rank before this one at the epoch, and how many have reached it. Earlier
-    /// fronts come first; within a front, the trials that lie furthest from their neighbours.
+    /// How many of `trials` rank before this one at the epoch, and how many have reached it.
+    /// Earlier fronts come first; within a front, larger crowding distances.
     pub(super) fn place_among(&self, trials: impl Iterator<Item = TrialId>) -> (usize, usize) {
         let (ids, costs): (Vec<TrialId>, Vec<Vec<f64>>) =
             trials.filter_map(|trial| Some((trial, self.costs_of(trial)?))).unzip();
@@ -39,7 +39,7 @@ impl Boundary<'_> {
         others.any(|other| dominates(&other, &own))
     }
 
-    /// A result that breaks the study's limits is the worst in everything.
+    /// A trial's costs at this epoch. An infeasible result is the worst in every objective.
     fn costs_of(&self, trial: TrialId) -> Option<Vec<f64>> {
         let is_usable = self.value_of(trial)?.is_finite();
         let trial = self.study.trial(trial)?;

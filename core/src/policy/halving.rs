@@ -1,11 +1,10 @@
 //! Successive halving (Jamieson & Talwalkar, "Non-stochastic Best Arm Identification and
 //! Hyperparameter Optimization", AISTATS 2016) of cohorts, and Hyperband (Li et al., JMLR 2018).
 //!
-//! A cohort is a fixed number of consecutive trials, and a trial is compared with those of its own
-//! cohort alone. So every decision names the results that it rests on before they exist: timing
-//! changes nothing. Nobody waits idly, as the slots of trials that wait for their cohort go to the
-//! next cohorts. What is certain already is decided at once: whoever is beaten by enough others need
-//! not wait for the rest.
+//! A cohort is a fixed number of consecutive trials, and a trial is compared only within its
+//! cohort. So the inputs of every decision are fixed in advance, and timing changes nothing. No
+//! slot idles: the slots of waiting trials go to the next cohorts. A decision is made as soon as it
+//! is certain: a trial that enough others have beaten does not wait for the rest.
 
 use super::{Boundary, Policy};
 use crate::ids::{Epoch, TrialId};
@@ -13,15 +12,15 @@ use crate::record::Decision;
 use crate::spec::PolicyKind;
 use std::ops::Range;
 
-/// No cohort is larger unless somebody says so.
+/// The largest default cohort.
 const COHORT_MAX: u32 = 81;
 
-/// How a cohort compares.
+/// The schedule of one cohort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bracket {
     /// The first rung, in epochs; at least 1.
     pub min_epochs: u32,
-    /// So many trials are compared with each other.
+    /// The number of trials that are compared with each other.
     pub cohort: u32,
 }
 
@@ -29,12 +28,12 @@ pub struct Bracket {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Halving {
     eta: u32,
-    /// What consecutive cohorts do, in turn.
+    /// The brackets that consecutive cohorts cycle through.
     brackets: Vec<Bracket>,
 }
 
 impl Halving {
-    /// That of a policy, if it has one.
+    /// The halving schedule of a policy, if it has one.
     pub fn of(policy: PolicyKind) -> Option<Self> {
         match policy {
             PolicyKind::Halving { min_epochs, eta, cohort } => {
@@ -47,22 +46,22 @@ impl Halving {
         }
     }
 
-    /// All cohorts alike.
+    /// Plain successive halving: all cohorts have the same bracket.
     pub fn of_cohorts(min_epochs: u32, eta: u32, cohort: u32) -> Self {
         let bracket = Bracket { min_epochs: min_epochs.max(1), cohort: cohort.max(1) };
         Self { eta: eta.max(2), brackets: vec![bracket] }
     }
 
-    /// How many trials a cohort has unless it is said otherwise: so many that one of them trains to its
-    /// end, as far as that is not too many to wait for.
+    /// The default cohort size: large enough that one trial trains to the end, but capped so that
+    /// trials do not wait for too many others.
     pub fn usual_cohort(min_epochs: u32, eta: u32, epochs: u32) -> u32 {
         let before_the_end =
             rungs(min_epochs.max(1), eta.max(2)).take_while(|it| *it < epochs.into());
         eta.saturating_pow(before_the_end.count() as u32).clamp(eta, COHORT_MAX)
     }
 
-    /// Cohorts that begin to compare early and are large, then such that begin later and are
-    /// smaller: all take about the same time.
+    /// Hyperband's brackets, from large cohorts with an early first rung to small ones with a late
+    /// one. All cost about the same.
     pub fn hyperband(min_epochs: u32, eta: u32, epochs: u32) -> Self {
         let (eta, first) = (eta.max(2), min_epochs.max(1));
         let rungs =
@@ -75,12 +74,12 @@ impl Halving {
         Self { eta, brackets: (0..=most).rev().map(bracket).collect() }
     }
 
-    /// The brackets, in the order in which cohorts have them.
+    /// The brackets, in the order in which cohorts use them.
     pub fn brackets(&self) -> &[Bracket] {
         &self.brackets
     }
 
-    /// One in so many passes a rung.
+    /// The reduction factor: one trial in `eta` passes a rung.
     pub fn eta(&self) -> u32 {
         self.eta
     }
@@ -90,7 +89,7 @@ impl Halving {
         self.brackets.iter().map(|bracket| bracket.cohort).max().unwrap_or(1)
     }
 
-    /// The trials of the cohort that a trial belongs to, and how they compare.
+    /// The trial ids of a trial's cohort, and its bracket.
     pub fn cohort_of(&self, trial: TrialId) -> (Range<u32>, Bracket) {
         let round: u32 = self.brackets.iter().map(|bracket| bracket.cohort).sum();
         let mut first = trial.0 - trial.0 % round;
@@ -104,7 +103,7 @@ impl Halving {
         unreachable!("a round has all of its cohorts")
     }
 
-    /// How many trials of a cohort of `size` reach the rung after `rungs` others.
+    /// How many trials of a cohort of `size` remain after `rungs` rungs.
     fn reach(&self, size: u32, rungs: u32) -> u32 {
         (size / self.eta.saturating_pow(rungs)).max(1)
     }
@@ -138,7 +137,7 @@ impl Policy for Halving {
             match at.value_of(other) {
                 Some(value) => {
                     arrived += 1;
-                    // Of equals the earlier one.
+                    // Ties go to the earlier trial.
                     ahead +=
                         u32::from(direction.compare(value, own).then(other.cmp(&at.trial)).is_lt());
                 }

@@ -16,7 +16,8 @@ pub struct Median {
     pub grace_epochs: u32,
     /// No decision before this many other trials have reached the epoch.
     pub min_trials: u32,
-    /// Which others: all that have arrived, or all that were proposed before.
+    /// Which trials it is compared with: all that have reported, or all that were proposed before
+    /// it.
     pub inputs: Inputs,
 }
 
@@ -58,7 +59,7 @@ impl Policy for Median {
 }
 
 impl Median {
-    /// The middle of so many values, or the mean of the two in the middle; `None` of too few.
+    /// The median of `len` sorted values; `None` if there are too few.
     fn middle(&self, len: usize, at: impl Fn(usize) -> f64) -> Option<f64> {
         let enough = len >= self.min_trials.max(1) as usize;
         enough.then(|| at((len - 1) / 2).midpoint(at(len / 2)))

@@ -1,14 +1,14 @@
-//! Ends a trial that has not improved for a while, whatever the others do.
+//! Early stopping: prunes a trial that has not improved for a while, regardless of other trials.
 
 use super::{Boundary, Policy};
 use crate::ids::{Epoch, TrialId};
 use crate::record::Decision;
 
-/// Stops a trial whose best epoch lies too far back; leaves the rest to another policy.
+/// Stops a trial whose best epoch is too long ago; otherwise delegates to another policy.
 pub struct Patience {
-    /// So many epochs without a better one are enough.
+    /// The number of epochs without improvement after which a trial stops.
     pub epochs: u32,
-    /// Who decides about the others.
+    /// The policy for trials that are still improving.
     pub policy: Box<dyn Policy>,
 }
 

@@ -1,10 +1,10 @@
-//! Population based training (Jaderberg et al., "Population Based Training of Neural Networks",
-//! 2017). Every `interval` epochs the worst quarter of the population ends, and as many new trials go
-//! on from the states of the best quarter, with changed settings.
+//! Population based training, PBT (Jaderberg et al., "Population Based Training of Neural
+//! Networks", 2017). Every `interval` epochs the worst quarter of the population ends, and as many
+//! new trials start from the checkpoints of the best quarter, with changed hyperparameters.
 //!
-//! Who is worst and who is best is judged one epoch earlier than it takes effect. So nobody waits at
-//! a boundary for the slowest member, and the judgement rests on results that a fixed rule names: it
-//! is the same on any number of machines.
+//! Members are ranked one epoch before the replacement takes effect. So no trial waits at a
+//! boundary for the slowest member, and the ranking depends on a fixed set of results: it is the
+//! same on any number of machines.
 
 use super::explore::Settings;
 use super::{Boundary, Policy};
@@ -17,7 +17,7 @@ use crate::spec::{Explore, PolicyKind, Spec};
 use crate::study::Study;
 use crate::value::Config;
 
-/// How many members are replaced at a time: one in so many.
+/// One member in this many is replaced at each comparison (truncation selection).
 const REPLACED: u32 = 4;
 
 /// A population of trials.
@@ -27,22 +27,22 @@ pub struct Population {
     pub size: u32,
     /// Epochs between two comparisons.
     pub interval: u32,
-    /// How new settings are found.
+    /// How new hyperparameters are chosen.
     pub explore: Explore,
 }
 
-/// A trial that goes on from the state of another one.
+/// A trial that starts from another trial's checkpoint.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Successor {
-    /// The other one, which has come to the end of `epoch`.
+    /// The trial whose checkpoint it takes, which has finished `epoch`.
     pub donor: TrialId,
-    /// From when its state is.
+    /// The epoch of that checkpoint.
     pub epoch: Epoch,
-    /// The new settings, complete.
+    /// The new trial's full configuration.
     pub config: Config,
 }
 
-/// What a comparison comes to.
+/// The result of one comparison.
 struct Generation {
     /// The members that end, the worst first.
     losers: Vec<TrialId>,
@@ -51,7 +51,7 @@ struct Generation {
 }
 
 impl Population {
-    /// That of a study, if it has one.
+    /// The population of a study, if it has one.
     pub fn of(spec: &Spec) -> Option<Self> {
         match spec.search.policy {
             PolicyKind::Population { size, interval, explore } => {
@@ -62,40 +62,39 @@ impl Population {
         .filter(|population| population.comparisons(spec) > 0)
     }
 
-    /// How many trials are replaced at each comparison. Of a single member none.
+    /// How many trials are replaced at each comparison; none if there is only one member.
     fn replaced(&self) -> u32 {
         if self.size < 2 { 0 } else { (self.size / REPLACED).max(1) }
     }
 
-    /// How often the population compares: after the last epoch there is nothing to decide.
+    /// The number of comparisons. There is none after the last epoch.
     fn comparisons(&self, spec: &Spec) -> u32 {
         spec.budget.epochs.saturating_sub(1) / self.interval
     }
 
-    /// How many trials there will be that go on from others.
+    /// The total number of successors.
     pub fn successors_len(&self, spec: &Spec) -> u64 {
         u64::from(self.replaced()) * u64::from(self.comparisons(spec))
     }
 
-    /// The epoch whose results decide what happens at the end of comparison `number`.
+    /// The epoch whose results decide comparison `number`.
     fn judged(&self, number: u32) -> Epoch {
         let boundary = number * self.interval;
         Epoch(if self.interval > 1 { boundary - 1 } else { boundary })
     }
 
-    /// Whether the states of this epoch may be gone on from.
+    /// Whether successors may start from checkpoints of this epoch.
     pub fn pins(&self, epoch: Epoch) -> bool {
         epoch.0.is_multiple_of(self.interval)
     }
 
-    /// The last epoch whose states nobody will go on from any more, now that there are so many
-    /// trials.
+    /// The last epoch whose checkpoints no future successor needs, once there are `trials` trials.
     pub fn settled(&self, trials: u32) -> Epoch {
         let successors = trials.saturating_sub(self.size);
         Epoch(successors / self.replaced().max(1) * self.interval)
     }
 
-    /// What the comparison of this number, from 1, comes to; `None` as long as results are missing.
+    /// The result of comparison `number`, counted from 1; `None` while results are missing.
     fn generation(&self, study: &Study, number: u32) -> Option<Generation> {
         let mut members: Vec<TrialId> = (0..self.size).map(TrialId).collect();
         let mut next = self.size;
@@ -118,7 +117,7 @@ impl Population {
         for member in members {
             let trial = study.trial(member)?;
             let value = trial.standing_at(epoch).map(|it| it.objective);
-            // Who has failed is worse than everybody else.
+            // A failed trial ranks last.
             if value.is_none() && trial.end.is_none() {
                 return None;
             }
@@ -134,8 +133,8 @@ impl Population {
         Some(Generation { losers, winners })
     }
 
-    /// The next trial, number `study.trials.len()`, once it is known from whom it goes on and that
-    /// one has come so far. `Err` if all who could be gone on from have failed: it begins anew.
+    /// The next trial, number `study.trials.len()`; `None` until its donor is known and has reached
+    /// the epoch. `Err` if all possible donors have failed, so that it starts untrained.
     pub fn successor(&self, study: &Study) -> Option<Result<Successor, ()>> {
         let next = study.trials.len() as u32;
         let number = (next - self.size) / self.replaced().max(1) + 1;
@@ -144,7 +143,7 @@ impl Population {
         let mut dice: Random =
             Seed::of_trial_number(study.creation.spec.seed, next).child("donor").into();
         let first = dice.from(0..=u64::from(self.replaced()) - 1) as usize;
-        // The chosen one, or whoever follows if it has failed since.
+        // The drawn donor, or the next one if it has failed since.
         let order = generation.winners.iter().cycle().skip(first).take(generation.winners.len());
         for donor in order {
             let trial = study.trial(*donor)?;
@@ -169,7 +168,8 @@ impl Population {
         Some(Err(()))
     }
 
-    /// How much trials gained with which settings from one comparison to the next, up to this one.
+    /// PB2's training data: each trial's improvement between consecutive comparisons, up to
+    /// comparison `through`.
     fn progress(&self, study: &Study, through: u32) -> Progress {
         let space = &study.creation.spec.search.space;
         let mut progress = Progress::default();
@@ -182,7 +182,7 @@ impl Population {
             for member in members.filter(|_| epochs > 0.0) {
                 let before = cost_at(study, *member, since).filter(|cost| cost.is_finite());
                 let Some(before) = before else { continue };
-                // Who has failed lost more than everybody else.
+                // A failed trial counts as the worst change.
                 let after = cost_at(study, *member, until).unwrap_or(f64::INFINITY);
                 let settings = space.point_of(&study.trials[member.0 as usize].config);
                 let from = Standpoint { epoch: since, cost: before };
@@ -193,7 +193,7 @@ impl Population {
     }
 }
 
-/// What a trial came to at an epoch, or the one whose state it has from then; less is better.
+/// A trial's cost at an epoch, or its donor's for epochs before its start. Lower is better.
 fn cost_at(study: &Study, trial: TrialId, epoch: Epoch) -> Option<f64> {
     let trial = study.trial(trial)?;
     match trial.from {

@@ -17,15 +17,15 @@ pub struct Manifest {
     /// The rows that the best model is tested on once the study is over, if there are any.
     #[n(2)]
     pub test: Option<Blob>,
-    /// What the data asks of a model, opaque to core.
+    /// The learning task and its input and output shapes, opaque to core.
     #[n(3)]
     pub problem: String,
     /// The archive of the project, unless it runs in place.
     #[n(4)]
     #[serde(skip)]
     pub code: Option<Blob>,
-    /// Set if user code reads the data's files. `partitions`, `validation` and `test` then only sum
-    /// them up, and are in no store.
+    /// Set if user code reads the data's files. `partitions`, `validation` and `test` are then only
+    /// summaries, and are not stored as blobs.
     #[n(5)]
     #[serde(skip)]
     pub shards: Option<Shards>,
@@ -34,13 +34,12 @@ pub struct Manifest {
 /// A blob of rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub struct Blob {
-    /// Its name.
+    /// Its content hash.
     #[n(0)]
     pub digest: Digest,
     /// Its number of rows; 0 if unknown.
     #[n(1)]
     pub rows: u64,
-    /// Its size.
     #[n(2)]
     pub bytes: u64,
 }
@@ -107,7 +106,7 @@ fn sum(shards: &[Shard]) -> Blob {
 }
 
 impl Manifest {
-    /// Of data that consists of shards, as yet without `problem` and `code`.
+    /// The manifest of sharded data, without `problem` and `code`.
     pub fn of_shards(shards: Shards) -> Self {
         Self {
             partitions: shards.partitions.iter().map(|files| sum(files)).collect(),
@@ -143,7 +142,7 @@ impl Manifest {
         self.data().chain(&self.code)
     }
 
-    /// What every node has: the validation rows, those of the test, and the code.
+    /// The blobs that every node has: validation rows, test rows and code.
     pub fn shared(&self) -> impl Iterator<Item = &Blob> {
         self.blobs_of(Step::Validate).chain(self.test_blobs()).chain(&self.code)
     }
@@ -159,7 +158,8 @@ impl Manifest {
         self.shards.as_ref().is_some_and(|shards| shards.in_place)
     }
 
-    /// A step's data for people: `partition 3`, with the names of the shards that `is_meant` selects.
+    /// Describes a step's data for messages: `partition 3`, with the names of the shards that
+    /// `is_meant` selects.
     pub fn describe(&self, step: Step, is_meant: impl Fn(&Blob) -> bool) -> String {
         let shards = self.shards.iter().flat_map(|shards| shards.of(step));
         let names: Vec<&str> = shards.filter(|it| is_meant(&it.blob)).map(|it| &*it.name).collect();

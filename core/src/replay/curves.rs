@@ -1,5 +1,5 @@
-//! Learning curves that were measured once, of many configurations of one model: a search over them
-//! trains nothing and still meets real curves.
+//! A tabular benchmark: recorded learning curves of many configurations of one model. A search over
+//! them trains nothing but still sees real curves.
 
 use super::{Replay, Replayed};
 use crate::search::Spread;
@@ -8,7 +8,7 @@ use crate::spec::{Inputs, PolicyKind, SamplerKind, Spec};
 use crate::value::{Config, Value};
 use std::cell::RefCell;
 
-/// The curves.
+/// A table of learning curves.
 pub struct Curves {
     /// For each configuration the rank of each setting among all, from 0 to 1.
     ranks: Vec<Vec<f64>>,
@@ -18,27 +18,25 @@ pub struct Curves {
     spread: Spread,
 }
 
-/// How a study on curves is made.
+/// The settings of one benchmark run.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Case {
-    /// Who proposes.
     pub sampler: SamplerKind,
-    /// Who stops trials.
     pub policy: PolicyKind,
-    /// What decisions rest on.
+    /// Which results decisions depend on.
     pub inputs: Inputs,
     /// Slots that train at once.
     pub slots: u32,
-    /// Epochs in all.
+    /// The total budget in epochs.
     pub epochs: u64,
-    /// An epoch of the slowest trials takes so many times as long as one of the fastest.
+    /// The ratio of the slowest trials' epoch time to the fastest trials'.
     pub unevenness: f64,
     /// The study's seed.
     pub seed: u64,
 }
 
 impl Curves {
-    /// Of each configuration its settings and its losses; all have the same number of settings.
+    /// Takes each configuration's settings and losses. All must have the same number of settings.
     pub fn new(configurations: Vec<(Vec<f64>, Vec<f64>)>) -> Self {
         let (settings, losses): (Vec<_>, Vec<Vec<f64>>) = configurations.into_iter().unzip();
         let epochs = losses.iter().map(Vec::len).max().unwrap_or(0) as u32;
@@ -54,7 +52,8 @@ impl Curves {
         }
     }
 
-    /// Runs a study; its normalised regret, see [`Spread::regret`], and what else came of it.
+    /// Runs a study. Returns its normalised regret (see [`Spread::regret`]) and the replay's
+    /// result.
     pub fn study(&self, case: &Case) -> (f64, Replayed) {
         let trials = self.losses.len() as u32;
         let mut spec = Spec::new("curves", self.space(case.sampler), trials, self.epochs);
@@ -63,7 +62,7 @@ impl Curves {
         spec.search.policy = case.policy;
         spec.search.inputs = case.inputs;
         let (slots, epochs, unevenness) = (case.slots, case.epochs, case.unevenness);
-        // Each configuration of the table is had once: the next one to what is proposed.
+        // Each row of the table is used once: the nearest unused one to the proposal.
         let taken: RefCell<Vec<(Config, usize)>> = RefCell::default();
         let curve = |config: &Config| {
             let mut taken = taken.borrow_mut();
@@ -79,8 +78,7 @@ impl Curves {
         (self.spread.regret(replayed.best.unwrap_or(f64::INFINITY)), replayed)
     }
 
-    /// Whoever learns sees the settings, and gets the nearest configuration; for the others the
-    /// configurations are numbers.
+    /// Adaptive samplers search the settings and get the nearest row; the others pick row numbers.
     fn space(&self, sampler: SamplerKind) -> Space {
         let (last, points) = (self.losses.len() as i64 - 1, None);
         if !sampler.learns() {

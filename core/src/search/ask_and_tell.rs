@@ -1,5 +1,5 @@
-//! The search alone, without actors, data or a study: ask for a configuration, measure it however you
-//! like, tell what came of it.
+//! The ask-and-tell interface: a sampler without actors, data or a study. Ask for a configuration,
+//! evaluate it yourself, and tell the result.
 
 use super::{Ask, History, Measured, Outcome, Sampler, sampler};
 use crate::models::Models;
@@ -8,7 +8,7 @@ use crate::spec::{Direction, SamplerKind, Search};
 use crate::value::Config;
 use thiserror::Error;
 
-/// A search that somebody else trains for.
+/// A search whose trials the caller evaluates.
 ///
 /// ```
 /// use wallaby_core::search::AskAndTell;
@@ -36,16 +36,16 @@ pub struct AskAndTell {
     configs: Vec<Config>,
 }
 
-/// Why a result was not taken in.
+/// Why a result was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NotTold {
-    /// Nobody was asked to measure it.
+    /// No such trial has been asked for.
     #[error("there is no trial {0}: its configuration has not been asked for")]
     Unknown(usize),
-    /// Each objective has one value.
+    /// The number of values differs from the number of objectives.
     #[error("got {found} values, expected {expected}, one for each objective")]
     Values {
-        /// How many were told.
+        /// How many values were given.
         found: usize,
         /// How many objectives there are.
         expected: usize,
@@ -71,18 +71,18 @@ impl AskAndTell {
         }
     }
 
-    /// The same, for so many trials in all: some samplers plan ahead. Without this it is 100.
+    /// Sets the total number of trials, which some samplers plan for. The default is 100.
     pub fn planned(self, trials: u32) -> Self {
         Self { planned: trials, ..self }
     }
 
-    /// The same with the initial design of a study's search.
+    /// Uses the initial design of a study's search.
     pub(super) fn like(self, search: &Search) -> Self {
         Self { history: History::of(search), ..self }
     }
 
-    /// The next trial: its number and its configuration. `None` if there is nothing left to try. May be
-    /// asked any number of times before something is told: trials under way are allowed for.
+    /// The next trial's number and configuration; `None` if the space is exhausted. May be called
+    /// repeatedly before any result is told: pending trials are taken into account.
     pub fn ask(&mut self) -> Option<(usize, Config)> {
         let ask = Ask {
             space: &self.space,
@@ -98,10 +98,10 @@ impl AskAndTell {
         Some((trial, config))
     }
 
-    /// What a trial came to: one value for each objective. NaN says that it failed.
+    /// Reports a trial's result: one value for each objective. NaN means that it failed.
     ///
     /// # Errors
-    /// There is no such trial, or another number of objectives.
+    /// There is no such trial, or the number of values is wrong.
     pub fn tell(&mut self, trial: usize, values: &[f64]) -> Result<(), NotTold> {
         let (found, expected) = (values.len(), self.directions.len());
         if trial >= self.configs.len() {

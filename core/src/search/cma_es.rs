@@ -1,6 +1,6 @@
-//! Covariance matrix adaptation (Hansen, "The CMA evolution strategy: a tutorial", 2016): trials are
-//! drawn from a normal distribution that moves, widens and turns towards the best of them. Nothing is
-//! kept between two proposals: the distribution follows from the history.
+//! CMA-ES (Hansen, "The CMA evolution strategy: a tutorial", 2016): trials are sampled from a
+//! normal distribution whose mean, step size and covariance adapt to the best results. It has no
+//! state: the distribution is recomputed from the history for each proposal.
 
 mod distribution;
 
@@ -11,12 +11,12 @@ use crate::value::Config;
 use distribution::Distribution;
 use std::cmp::Ordering;
 
-/// So often a configuration is drawn that was not proposed before.
+/// How often a duplicate configuration is redrawn.
 const DRAWS_MAX: u32 = 20;
 
-/// Draws from a normal distribution over the unit cube. Trials that have ended count in the order in
-/// which they were proposed, a generation at a time; those under way are left out until they end. When
-/// a distribution has nothing more to find, another one begins elsewhere with twice the population
+/// Samples from a normal distribution over the unit cube. Finished trials form generations in
+/// proposal order; pending ones are ignored until they finish. When the distribution has converged,
+/// it restarts elsewhere with twice the population, as in IPOP-CMA-ES
 /// (Auger & Hansen, "A restart CMA evolution strategy with increasing population size", 2005).
 #[derive(Debug, Clone, Copy)]
 pub struct CmaEs;
@@ -43,7 +43,7 @@ impl Sampler for CmaEs {
     }
 }
 
-/// The distribution after all generations that have ended.
+/// The distribution after all complete generations.
 fn after(ask: &Ask<'_>) -> Distribution {
     let domains: Vec<&Domain> = ask.space.domains.values().collect();
     let ended = ended(ask.history);
@@ -63,7 +63,7 @@ fn after(ask: &Ask<'_>) -> Distribution {
     distribution
 }
 
-/// A trial that has ended: its point, and what was measured if it did not fail.
+/// A finished trial: its point, and its result unless it failed.
 type Ended<'a> = (&'a [f64], Option<&'a Measured>);
 
 fn ended(history: &History) -> Vec<Ended<'_>> {
@@ -89,7 +89,8 @@ fn ranked<'a>(generation: &[Ended<'a>]) -> Vec<&'a [f64]> {
     measured.into_iter().map(|(point, _)| point).collect()
 }
 
-/// Whoever was trained longer comes first: the others were stopped because they were worse.
+/// Orders by violation, then epochs, then cost. Longer-trained trials come first, because the
+/// others were pruned for being worse.
 fn compare(a: &Measured, b: &Measured) -> Ordering {
     let cost = |measured: &Measured| measured.values.first().copied().unwrap_or(f64::INFINITY);
     let by_cost = || cost(a).total_cmp(&cost(b));

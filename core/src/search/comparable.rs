@@ -3,12 +3,12 @@
 use super::pareto::{dominates, fronts};
 use super::{History, Measured, Outcome};
 
-/// Each result is compared with so many groups of strong ones.
+/// The number of groups of strong results that are used to prefilter dominated ones.
 const GROUPS: usize = 32;
 
-/// The places of the results after the most epochs that `enough` trials have reached, or all trials if
-/// they are fewer (Falkner et al., "BOHB", ICML 2018). A trial with an infinite cost has no result that
-/// is worth comparing.
+/// The results, with their history indices, at the highest epoch count that `enough` trials have
+/// reached, or all results if there are fewer (Falkner et al., "BOHB", ICML 2018). Trials with an
+/// infinite cost are left out.
 pub(super) fn comparable(history: &History, enough: usize) -> Vec<(usize, &Measured)> {
     let mut results: Vec<(usize, &Measured)> =
         history.all().enumerate().filter_map(usable).collect();
@@ -19,8 +19,8 @@ pub(super) fn comparable(history: &History, enough: usize) -> Vec<(usize, &Measu
     results
 }
 
-/// The places of the `enough` best of them, or a few more, in fronts, the best front first. With one
-/// objective each result is a front of its own.
+/// The indices of at least the `enough` best results, grouped into Pareto fronts, best first. With
+/// one objective each result is its own front.
 pub(super) fn best_fronts(results: &[(usize, &Measured)], enough: usize) -> Vec<Vec<usize>> {
     if results.first().is_none_or(|(_, first)| first.values.len() < 2) {
         let cost = |result: &Measured| result.values.first().copied().unwrap_or_default();
@@ -33,7 +33,7 @@ pub(super) fn best_fronts(results: &[(usize, &Measured)], enough: usize) -> Vec<
     fronts.map(|front| front.into_iter().map(|at| places[at]).collect()).collect()
 }
 
-/// The places of the `count` results of the least cost, the least first.
+/// The indices of the `count` results with the lowest cost, lowest first.
 fn least(
     results: &[(usize, &Measured)],
     count: usize,
@@ -52,9 +52,9 @@ fn least(
     keys.into_iter().map(|(_, _, at)| at).collect()
 }
 
-/// Leaves out most of what cannot be in the fronts that hold the `enough` best: whoever is beaten by so
-/// many, which are all in fronts before its own. Strong results are put into groups of so many, and
-/// whoever is beaten by the worst of a group in everything is beaten by the whole group.
+/// Drops most results that cannot be in the fronts holding the `enough` best: those dominated by
+/// `enough` others. Strong results are split into groups of that size; a result dominated by a
+/// group's nadir point is dominated by the whole group.
 fn not_beaten_often(results: &[(usize, &Measured)], enough: usize) -> Vec<usize> {
     if enough == 0 || results.len() <= GROUPS * enough {
         return (0..results.len()).collect();
@@ -75,7 +75,8 @@ fn beats(a: &Measured, b: &Measured) -> bool {
     a.violation < b.violation || (a.violation == b.violation && dominates(&a.values, &b.values))
 }
 
-/// Halves the results by one objective after the other while each half has `enough`.
+/// Splits the results at the median of each objective in turn while each half has `enough`, and
+/// collects the groups' nadir points.
 fn add_worst_of_groups(
     results: &mut [&Measured],
     enough: usize,
@@ -101,7 +102,7 @@ fn worst_in_everything(group: &[&Measured]) -> Measured {
     worst
 }
 
-/// One over the distance from the least to the middle cost of each objective.
+/// For each objective, the reciprocal of the distance from the lowest to the median cost.
 fn scales(results: &[(usize, &Measured)]) -> Vec<f64> {
     let scale = |objective: usize| {
         let mut costs: Vec<f64> = results.iter().map(|(_, it)| it.values[objective]).collect();

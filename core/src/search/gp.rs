@@ -1,5 +1,5 @@
-//! Bayesian optimisation: a Gaussian process describes what is known, and the next trial lies where it
-//! expects most improvement. Results may be few, but each proposal takes milliseconds.
+//! Bayesian optimisation: a Gaussian process (GP) models the results, and the next trial maximises
+//! the LogEI acquisition function. It needs few results, but each proposal takes milliseconds.
 
 mod candidates;
 mod fit;
@@ -24,12 +24,12 @@ use scores::Scores;
 
 pub(crate) use progress::{Progress, Standpoint};
 
-/// The logarithm of an expected improvement that is next to nothing.
+/// The LogEI below which the expected improvement is negligible.
 const NOTHING: f64 = -10.0;
 
-/// Bayesian optimisation. What is under way is expected to come out as the process expects it;
-/// what fails or breaks limits makes its surroundings less likely; of several objectives each trial
-/// weighs another mixture.
+/// Bayesian optimisation. Pending trials are assumed to yield the posterior mean (kriging
+/// believer). Failures and constraint violations lower the probability of feasibility nearby.
+/// Several objectives are scalarised with new random weights for each trial (ParEGO).
 #[derive(Debug, Clone, Copy)]
 pub struct Gp;
 
@@ -48,8 +48,9 @@ impl Sampler for Gp {
     }
 }
 
-/// Where most improvement is expected. If that is next to nothing, the process may be wrong where it
-/// knows little, and every other trial goes there. `None` if nothing is known or nothing new is found.
+/// The point that maximises the acquisition function. If its expected improvement is negligible,
+/// the GP may be wrong where it has little data, so every other trial explores there instead.
+/// `None` if there is no usable data or no new point.
 fn most_promising(ask: &Ask<'_>, seen: &Seen) -> Option<Point> {
     let knowledge = Knowledge::of(ask);
     let axes = Axis::of(ask.space, &knowledge);

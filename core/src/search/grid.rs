@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 /// Combinations that conditions make equal to one before, or that break a constraint, are left out.
 #[derive(Debug, Clone, Default)]
 pub struct Grid {
-    /// The places of those that are not left out, once somebody has asked.
+    /// The indices of the valid combinations, computed on first use.
     left: OnceLock<Vec<u64>>,
 }
 
@@ -25,7 +25,8 @@ impl Sampler for Grid {
             let full = combination(&axes, place);
             let mut config = full.clone();
             space.leave_out(&mut config);
-            // Of equal ones the first: what is not there has its first value.
+            // Of equivalent combinations keep the first, in which inactive parameters have their
+            // first value.
             let is_first = |(name, values): &(&String, Vec<Value>)| {
                 config.contains_key(*name) || full.get(*name) == values.first()
             };

@@ -1,4 +1,4 @@
-//! What samplers know of the trials before: where each lies, and what came of it.
+//! A sampler's view of earlier trials: their points and outcomes.
 
 use super::FIRST;
 use crate::space::{Point, Space};
@@ -10,48 +10,48 @@ use crate::value::Config;
 pub struct History {
     points: Vec<Point>,
     outcomes: Vec<Outcome>,
-    /// The size of the initial design, if it is not the usual one.
+    /// The size of the initial design, if it is not the default.
     design: Option<usize>,
-    /// It is of a study without a [`super::Adaptation`], whose proposals must not change.
+    /// It belongs to a study without a [`super::Adaptation`], whose proposals must not change.
     pub(super) is_legacy: bool,
 }
 
-/// What came of a configuration.
+/// The outcome of a trial, as a sampler sees it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
-    /// Nothing yet, or nothing that may be known yet.
+    /// No result yet, or none that this proposal may see.
     Pending,
-    /// It has no result and never will: it diverged, or the model refused it.
+    /// It will never have a result: it diverged, or the model rejected it.
     Failed,
     /// It was measured.
     Measured(Measured),
 }
 
-/// A result, so that less is always better, whatever the study's directions are.
+/// A result as costs: lower is always better, whatever the study's directions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Measured {
     /// One number for each objective, never NaN, perhaps infinite.
     pub values: Vec<f64>,
-    /// By how much it breaks the study's limits; 0 if it does not.
+    /// By how much it violates the study's limits; 0 if it is feasible.
     pub violation: f64,
-    /// After so many epochs.
+    /// The number of epochs trained (the fidelity).
     pub epochs: u32,
 }
 
 impl Measured {
-    /// Of a single objective.
+    /// A feasible result of a single objective.
     pub fn of(value: f64) -> Self {
         Self { values: vec![value], violation: 0.0, epochs: 1 }
     }
 }
 
 impl History {
-    /// Nothing.
+    /// An empty history.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Nothing yet, of a study's search.
+    /// An empty history with the settings of a study's search.
     pub(crate) fn of(search: &Search) -> Self {
         Self {
             design: Some(search.design()),
@@ -65,19 +65,19 @@ impl History {
         self.len() < self.design.unwrap_or(FIRST)
     }
 
-    /// A configuration was proposed; its place.
+    /// Adds a proposed configuration and returns its index.
     pub fn push(&mut self, space: &Space, config: &Config, outcome: Outcome) -> usize {
         self.points.push(space.point_of(config));
         self.outcomes.push(outcome);
         self.points.len() - 1
     }
 
-    /// Something is known of the configuration at `place`.
+    /// Sets the outcome of the trial at `place`.
     pub fn set(&mut self, place: usize, outcome: Outcome) {
         self.outcomes[place] = outcome;
     }
 
-    /// How many there are.
+    /// The number of trials.
     pub fn len(&self) -> usize {
         self.points.len()
     }
@@ -87,12 +87,12 @@ impl History {
         self.points.is_empty()
     }
 
-    /// All of them, the first first.
+    /// All trials, in proposal order.
     pub fn all(&self) -> impl ExactSizeIterator<Item = (&[f64], &Outcome)> {
         self.points.iter().map(Vec::as_slice).zip(&self.outcomes)
     }
 
-    /// Those that were measured.
+    /// The trials that have a result.
     pub fn measured(&self) -> impl Iterator<Item = (&[f64], &Measured)> {
         self.all().filter_map(|(point, outcome)| match outcome {
             Outcome::Measured(measured) => Some((point, measured)),
@@ -100,8 +100,8 @@ impl History {
         })
     }
 
-    /// Whether a point was proposed before. Both have the values of their domains: what is one of
-    /// several lies in the middle of its part.
+    /// Whether a point has been proposed before. It must be snapped: discrete values lie at the
+    /// centre of their cell.
     pub fn has(&self, point: &[f64]) -> bool {
         let same = |a: &f64, b: &f64| a == b || (a.is_nan() && b.is_nan());
         self.points.iter().any(|other| other.iter().zip(point).all(|(a, b)| same(a, b)))

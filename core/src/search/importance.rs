@@ -2,22 +2,23 @@
 //! Efficiently Quantifying Hyperparameter Importance in Arbitrary Subspaces", IJCAI 2023). A parameter
 //! matters if good results are frequent at some of its values and rare at others.
 //!
-//! The Pearson divergence of the paper is how much the share of good results varies along a parameter.
-//! By chance it varies as well, and with few results it varies a lot: so much is taken off.
+//! The paper's Pearson divergence measures how much the share of good results varies along a
+//! parameter. It also varies by chance, a lot with few results, so the variation expected by chance
+//! is subtracted.
 
 use crate::space::{Domain, Point, Space};
 
-/// Fewer results say nothing.
+/// The fewest results from which importance is estimated.
 const RESULTS_MIN: usize = 10;
-/// A range is cut into so many cells.
+/// The number of histogram bins of a numeric range.
 const CELLS: usize = 32;
-/// The standard deviation of the kernel that smooths a range, if there were one good result.
+/// The smoothing kernel's bandwidth for a single good result.
 const WIDTH: f64 = 0.25;
 
-/// The importance of each parameter, by name; all together are 1. Each result is a point of the cube and
-/// a cost, of which less is better; what is NaN is no result. A parameter that is not always there is
-/// judged by the results that have it, and counts for as many of them as there are. `None` if the
-/// results do not tell: they are too few or all equal, or no parameter does more than chance.
+/// The importance of each parameter, in name order, summing to 1. Each result is a point in the
+/// unit cube and a cost, lower being better; NaN costs are ignored. A conditional parameter is
+/// judged on the results in which it is active, and weighted by their number. `None` if the results
+/// are too few or all equal, or no parameter does better than chance.
 pub fn importance(space: &Space, results: &[(Point, f64)]) -> Option<Vec<f64>> {
     let known: Vec<&(Point, f64)> = results.iter().filter(|(_, cost)| !cost.is_nan()).collect();
     let worst_good = worst_good(known.iter().map(|(_, cost)| *cost).collect())?;
@@ -32,9 +33,9 @@ pub fn importance(space: &Space, results: &[(Point, f64)]) -> Option<Vec<f64>> {
     (whole > 0.0).then(|| variations.iter().map(|variation| variation / whole).collect())
 }
 
-/// The cost up to which results are good: the better half of them. A sampler that learns soon tries little
-/// that is bad, and what the best tenth of its trials have in common is mostly chance. Equal results are
-/// all good or none of them is.
+/// The cost up to which results count as good: the better half. An adaptive sampler soon tries few
+/// bad points, and what its best tenth have in common is mostly chance. Tied results are all good
+/// or all bad.
 fn worst_good(mut costs: Vec<f64>) -> Option<f64> {
     if costs.len() < RESULTS_MIN {
         return None;
@@ -52,8 +53,8 @@ fn worst_good(mut costs: Vec<f64>) -> Option<f64> {
     }
 }
 
-/// The variance of the share of good results along a parameter, as far as it is more than it would be if
-/// as many results were chosen by lot. `results` are coordinates, and whether the result is good.
+/// The variance of the share of good results along a parameter, minus its expectation for randomly
+/// chosen results. `results` are pairs of a coordinate and whether the result is good.
 fn variation(domain: &Domain, results: &[(f64, bool)]) -> f64 {
     let all = results.len() as f64;
     let good = results.iter().filter(|(_, is_good)| *is_good).count() as f64;
@@ -85,7 +86,7 @@ fn variation(domain: &Domain, results: &[(f64, bool)]) -> f64 {
     (varies - of_one * by_lot).max(0.0) / whole
 }
 
-/// How much a result counts at a distance of so many cells. Values in no order are not smoothed.
+/// The kernel weight at each distance in bins. Categories are not smoothed.
 fn kernel(domain: &Domain, good: f64) -> Vec<f64> {
     if !domain.is_ordered() {
         return vec![1.0];
@@ -104,7 +105,7 @@ fn cells_len(domain: &Domain) -> usize {
     if domain.is_ordered() { values.min(CELLS) } else { values }
 }
 
-/// All results and the good ones in each cell.
+/// The number of all results and of good ones in each bin.
 fn counted(domain: &Domain, results: &[(f64, bool)]) -> Vec<(f64, f64)> {
     let mut cells = vec![(0.0, 0.0); cells_len(domain)];
     let last = cells.len() - 1;

@@ -13,13 +13,13 @@ fn words(count: i64) -> Domain {
     Domain::Choice((0..count).map(|at| Value::Text(format!("word {at}"))).collect())
 }
 
-/// Two ranges, a list of words and a few whole numbers.
+/// Two continuous ranges, a categorical and a small integer range.
 fn mixed() -> Space {
     let few = Domain::Int { low: 1, high: 5, scale: Scale::Linear, points: None };
     Space::from([("a", float()), ("b", float()), ("c", words(3)), ("d", few)])
 }
 
-/// Random points of a space and what `cost` says of them.
+/// Random points of a space, with their costs.
 fn drawn(
     space: &Space,
     count: usize,
@@ -135,9 +135,9 @@ fn a_parameter_is_judged_where_it_is_there() {
         let results = results.map(|(point, cost)| with_gaps(point, cost)).collect::<Vec<_>>();
         importance(&mixed(), &results).unwrap()
     };
-    // That the second one is there says nothing of its values.
+    // That the second parameter is active says nothing about its values.
     assert!(of(|point| point[0])[0] > 0.95);
-    // Where it is not there, the costs are like drawn by lot.
+    // Where it is inactive, the costs look random.
     assert!(of(|point| point[1])[1] > 0.9);
 }
 

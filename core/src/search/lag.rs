@@ -5,13 +5,13 @@ use super::FIRST;
 use crate::spec::{Inputs, LAG, LAGS, PolicyKind, SamplerKind, Search};
 use minicbor::{Decode, Encode};
 
-/// The least default lag: four trials run at once.
+/// The minimum default lag: four trials run at once.
 const LAG_MIN: u32 = 3;
 
-/// A default lag starts at the trial budget over this.
+/// The default lag is the trial budget divided by this.
 const BUDGET_SHARE: u32 = 16;
 
-/// A growing lag is at least the trial's number over this.
+/// A growing lag is at least the trial's number divided by this.
 const TRIAL_SHARE: u32 = 8;
 
 /// How an adaptive sampler is fed. Studies without it keep the fixed lag and the Gaussian process of
@@ -40,13 +40,13 @@ pub enum LagRule {
     Slots,
 }
 
-/// The lag that keeps so many slots busy, also when trials take unequally long.
+/// The lag that keeps this many slots busy, even if trial durations differ.
 pub fn lag_for_slots(slots: u32) -> u32 {
     (slots.saturating_sub(1).saturating_mul(3) / 2).min(*LAGS.end())
 }
 
 impl Search {
-    /// The initial lag of a study of so many trials that states none.
+    /// The initial lag of a study with this many trials that does not set one.
     pub fn default_lag(&self, trials: u32) -> u32 {
         let has_rungs =
             matches!(self.policy, PolicyKind::Halving { .. } | PolicyKind::Hyperband { .. });
@@ -69,7 +69,7 @@ impl Search {
         self.adaptation = self.sampler.learns().then_some(Adaptation { design, rule });
     }
 
-    /// Settles the lag of a new study that leaves it to the slots.
+    /// Sets the lag of a new study whose lag depends on the number of slots.
     pub fn fit_lag(&mut self, slots: u32) {
         if let (Inputs::Named { lag }, LagRule::Slots) = (self.inputs, self.lag_rule()) {
             self.inputs = Inputs::Named { lag: lag.max(lag_for_slots(slots)) };
@@ -97,7 +97,7 @@ impl Search {
         }
     }
 
-    /// How many trials, from the first on, the proposal of `trial` rests on.
+    /// How many of the first trials the proposal of `trial` depends on.
     pub fn rests_on(&self, trial: u32) -> u32 {
         let designed = self.design().saturating_sub(self.known.len()) as u32;
         let lagged = trial.saturating_sub(self.lag_at(trial).unwrap_or(0));

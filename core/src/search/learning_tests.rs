@@ -1,4 +1,4 @@
-//! The conformance suite of samplers that learn from results.
+//! The conformance suite of adaptive samplers.
 
 use super::pareto::hypervolume;
 use super::*;
@@ -31,7 +31,7 @@ fn distance(config: &Config) -> f64 {
     square(number(config, "a") - 0.8) + square(number(config, "b") - 0.3)
 }
 
-/// A search in which `outcome` says what comes of each configuration; the configurations.
+/// Runs a search in which `outcome` evaluates each configuration. Returns the configurations.
 fn searched(
     kind: SamplerKind,
     space: &Space,
@@ -56,7 +56,7 @@ fn told(value: f64) -> Outcome {
     Outcome::Measured(Measured::of(value))
 }
 
-/// The middle one of the last 30.
+/// The median value of the last 30 configurations.
 fn late(configs: &[Config], value: impl Fn(&Config) -> f64) -> f64 {
     let mut values: Vec<f64> = configs.iter().rev().take(30).map(value).collect();
     values.sort_by(f64::total_cmp);
@@ -96,7 +96,7 @@ fn trials_under_way_are_not_proposed_again() {
         let mut seen = Vec::new();
         for trial in 0..60 {
             let config = next(kind, &space, &history, trial).unwrap();
-            // From the twentieth on nobody answers.
+            // From the twentieth trial on, no result arrives.
             let outcome = if trial < 20 { told(number(&config, "a")) } else { Outcome::Pending };
             history.push(&space, &config, outcome);
             assert!(trial < 20 || !seen.contains(&config), "{kind:?}: {config:?} at {trial}");
@@ -187,7 +187,7 @@ fn odd_results_do_no_harm() {
 #[test]
 fn limits_come_before_objectives() {
     for kind in KINDS {
-        // The best values are where the limit is broken.
+        // The best values violate the limit.
         let outcome = |config: &Config| {
             let violation = (number(config, "a") - 0.4).max(0.0);
             Outcome::Measured(Measured { violation, ..Measured::of(distance(config)) })
@@ -201,7 +201,7 @@ fn limits_come_before_objectives() {
 #[test]
 fn results_after_more_epochs_are_believed() {
     for kind in KINDS {
-        // After one epoch the opposite seems best; only a tenth is trained on.
+        // After one epoch the ranking is reversed; only a fifth of the trials train longer.
         let (mut history, space) = (History::new(), square());
         for trial in 0..200 {
             let config = sampler(SamplerKind::Sobol);

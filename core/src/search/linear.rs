@@ -1,5 +1,5 @@
-//! A little linear algebra: a symmetric positive matrix, its Cholesky factor, and what is solved by
-//! it. Only the lower triangle is kept, row after row.
+//! Minimal linear algebra: symmetric positive definite matrices, their Cholesky factors, and
+//! triangular solves. Only the lower triangle is stored, row by row.
 
 /// The lower triangle of a square matrix.
 #[derive(Debug, Clone, Default)]
@@ -8,11 +8,11 @@ pub(super) struct Triangle {
     cells: Vec<f64>,
 }
 
-/// The sum of products. Eight sums side by side: the machine adds several at once.
+/// The dot product, with eight accumulators so that it vectorises.
 pub(super) fn dot(a: &[f64], b: &[f64]) -> f64 {
     const LANES: usize = 8;
     let mut sums = [0.0; LANES];
-    // Loops, as iterators over parts cost a call for each of these short sums.
+    // Plain loops, because chunk iterators cost a call for each of these short sums.
     let ((a_parts, a_rest), (b_parts, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     for at in 0..a_parts.len().min(b_parts.len()) {
         for lane in 0..LANES {
@@ -30,7 +30,7 @@ pub(super) fn dot(a: &[f64], b: &[f64]) -> f64 {
     sum + rest
 }
 
-/// Adds `factor` times `more` to `sum`.
+/// Adds `factor` times `more` to `sum` (BLAS axpy).
 pub(super) fn add(sum: &mut [f64], factor: f64, more: &[f64]) {
     for (sum, more) in sum.iter_mut().zip(more) {
         *sum += factor * more;
@@ -38,13 +38,13 @@ pub(super) fn add(sum: &mut [f64], factor: f64, more: &[f64]) {
 }
 
 impl Triangle {
-    /// A matrix of these cells: row 0 has one, row 1 has two, and so on.
+    /// A matrix from packed entries: row 0 has one, row 1 has two, and so on.
     pub(super) fn new(size: usize, cells: Vec<f64>) -> Self {
         assert_eq!(cells.len(), size * (size + 1) / 2);
         Self { size, cells }
     }
 
-    /// These cells on the diagonal and nothing else.
+    /// A diagonal matrix.
     pub(super) fn diagonal_of(cells: &[f64]) -> Self {
         let row = |(row, cell): (usize, &f64)| {
             let mut cells = vec![0.0; row];
@@ -54,25 +54,25 @@ impl Triangle {
         Self { size: cells.len(), cells: cells.iter().enumerate().flat_map(row).collect() }
     }
 
-    /// Multiplies all cells.
+    /// Multiplies all entries by `factor`.
     pub(super) fn scale(&mut self, factor: f64) {
         self.cells.iter_mut().for_each(|cell| *cell *= factor);
     }
 
-    /// Adds `factor` times the products of each two numbers of a vector.
+    /// A rank-one update: adds `factor` times the outer product of `vector` with itself.
     pub(super) fn add_products(&mut self, factor: f64, vector: &[f64]) {
         for (row, number) in vector.iter().enumerate() {
             add(&mut self.cells[Self::start(row)..Self::start(row + 1)], factor * number, vector);
         }
     }
 
-    /// Makes the last cell of a row at least so large.
+    /// Raises a diagonal entry to at least `least`.
     pub(super) fn raise(&mut self, row: usize, least: f64) {
         let cell = &mut self.cells[Self::start(row + 1) - 1];
         *cell = cell.max(least);
     }
 
-    /// The factor times a vector.
+    /// The product L · `vector`.
     pub(super) fn times(&self, vector: &[f64]) -> Vec<f64> {
         (0..self.size).map(|row| dot(self.row(row), &vector[..=row])).collect()
     }
@@ -95,19 +95,20 @@ impl Triangle {
         (0..self.size).map(|row| self.row(row))
     }
 
-    /// The last cells of all rows.
+    /// The diagonal entries.
     pub(super) fn diagonal(&self) -> impl Iterator<Item = f64> {
         (1..=self.size).map(|row| self.cells[Self::start(row) - 1])
     }
 
-    /// The Cholesky factor; `None` if the matrix is not positive.
+    /// The Cholesky factor L; `None` if the matrix is not positive definite.
     pub(super) fn factor(&self) -> Option<Self> {
         let mut factor = Self { size: 0, cells: Vec::with_capacity(self.cells.len()) };
         (0..self.size).try_for_each(|row| factor.extend(self.row(row)))?;
         Some(factor)
     }
 
-    /// Makes a factor that of a matrix with one more row; `None` if that one is not positive.
+    /// Extends a Cholesky factor by one row of its matrix; `None` if the result is not positive
+    /// definite.
     pub(super) fn extend(&mut self, row: &[f64]) -> Option<()> {
         let mut solved = self.solve(&row[..self.size]);
         let rest = row[self.size] - dot(&solved, &solved);
@@ -120,7 +121,7 @@ impl Triangle {
         Some(())
     }
 
-    /// `x` with factor · x = `right`.
+    /// Solves L x = `right` by forward substitution.
     pub(super) fn solve(&self, right: &[f64]) -> Vec<f64> {
         let mut solved = Vec::with_capacity(right.len() + 1);
         for (at, right) in right.iter().enumerate() {
@@ -130,7 +131,7 @@ impl Triangle {
         solved
     }
 
-    /// `x` with transposed factor · x = `right`.
+    /// Solves Lᵀ x = `right` by back substitution.
     pub(super) fn solve_transposed(&self, mut right: Vec<f64>) -> Vec<f64> {
         for at in (0..right.len()).rev() {
             let row = self.row(at);
@@ -141,7 +142,7 @@ impl Triangle {
         right
     }
 
-    /// The inverse of the matrix whose factor this is.
+    /// The inverse of L Lᵀ, where `self` is L.
     pub(super) fn inverse(&self) -> Self {
         let mut roots = vec![0.0; self.cells.len()];
         for at in 0..self.size {

@@ -1,6 +1,6 @@
 //! Evolutionary search for several objectives (Deb et al., "A fast and elitist multiobjective genetic
-//! algorithm: NSGA-II", 2002). A generation descends from the best trials of all generations before,
-//! which are read off the history: nothing is kept between proposals.
+//! algorithm: NSGA-II", 2002). Each generation descends from the best trials of all earlier ones,
+//! which are read from the history: there is no state between proposals.
 
 use super::comparable::{best_fronts, comparable};
 use super::pareto::crowding;
@@ -9,16 +9,16 @@ use super::{Ask, Dice, Sampler};
 use crate::space::{Domain, Point};
 use crate::value::Config;
 
-/// Trials of a generation, if the study has trials for enough generations.
+/// The range of the population size, which otherwise follows from the trial budget.
 const POPULATION: std::ops::RangeInclusive<u32> = 10..=50;
-/// So many generations are wanted.
+/// The target number of generations.
 const GENERATIONS: u32 = 8;
-/// So many children are bred for each proposal if constraints forbid some, or some were tried before.
+/// The most children bred for one proposal, in case some violate constraints or are duplicates.
 const CHILDREN: usize = 100;
-/// How near to their parents the children are: the distribution indices of section V.
+/// The distribution indices of section V: larger values keep children nearer to their parents.
 const CROSSOVER_INDEX: f64 = 20.0;
 const MUTATION_INDEX: f64 = 20.0;
-/// The share of children that have two parents.
+/// The probability that a child has two parents.
 const CROSSOVERS: f64 = 0.9;
 
 /// The genetic algorithm NSGA-II.
@@ -46,8 +46,8 @@ impl Sampler for Nsga2 {
     }
 }
 
-/// The best trials before this generation, the best first. Of the last front that finds room those are
-/// taken whose neighbours are far.
+/// The best trials before this generation, best first. The last front that fits is cut by crowding
+/// distance.
 fn parents<'a>(ask: &Ask<'a>, size: u32) -> Vec<&'a [f64]> {
     let before = ask.history.len().saturating_sub((ask.trial % size) as usize);
     let mut results = comparable(ask.history, size as usize);
@@ -63,7 +63,7 @@ fn parents<'a>(ask: &Ask<'a>, size: u32) -> Vec<&'a [f64]> {
     best.take(size as usize).map(|at| points[results[at].0]).collect()
 }
 
-/// A child of two parents, each the better of two.
+/// A child of two parents, each chosen by a binary tournament.
 fn child(ask: &Ask<'_>, parents: &[&[f64]], dice: &mut Dice) -> Point {
     let last = parents.len() as u64 - 1;
     let mut parent = || parents[dice.from(0..=last).min(dice.from(0..=last)) as usize];
@@ -79,8 +79,8 @@ fn child(ask: &Ask<'_>, parents: &[&[f64]], dice: &mut Dice) -> Point {
     ask.settled(&point)
 }
 
-/// A coordinate of two parents: near to one of them if there is something between them, else that of
-/// one. What neither has is drawn.
+/// Crosses one coordinate: simulated binary crossover (SBX) for ordered domains, else one parent's
+/// value. It is random if the parameter is inactive in both.
 fn crossed(domain: &Domain, first: f64, second: f64, dice: &mut Dice) -> f64 {
     let (first, second) = if dice.chance(0.5) { (first, second) } else { (second, first) };
     if first.is_nan() || second.is_nan() {
@@ -96,7 +96,7 @@ fn crossed(domain: &Domain, first: f64, second: f64, dice: &mut Dice) -> f64 {
     (0.5 * ((1.0 + spread) * first + (1.0 - spread) * second)).clamp(0.0, 1.0)
 }
 
-/// A coordinate near to this one; any one if none is nearer than another.
+/// Polynomial mutation for ordered domains; a random value for categories.
 fn mutated(domain: &Domain, at: f64, dice: &mut Dice) -> f64 {
     if !domain.is_ordered() {
         return dice.real();
@@ -109,7 +109,8 @@ fn mutated(domain: &Domain, at: f64, dice: &mut Dice) -> f64 {
     }
 }
 
-/// Some place in the part of the value at `at`: otherwise small steps would never leave it.
+/// A random position within the cell of a discrete value. Small steps from its centre would never
+/// leave it.
 fn within(domain: &Domain, at: f64, dice: &mut Dice) -> f64 {
     let part = domain.values_len().map_or(0.0, |count| 1.0 / count as f64);
     (at + part * (dice.real() - 0.5)).clamp(0.0, 1.0)

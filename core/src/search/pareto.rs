@@ -1,15 +1,15 @@
-//! Comparing results of several objectives. Costs are one list for each result, less is better, and
-//! every function takes them in the same way. A result that breaks the limits less comes before one
-//! that breaks them more, whatever their costs are (Deb, "An efficient constraint handling method for
+//! Pareto dominance, non-dominated sorting, crowding distance and hypervolume. Each result is a
+//! list of costs, lower being better. A result with a smaller constraint violation ranks first,
+//! whatever its costs (Deb, "An efficient constraint handling method for
 //! genetic algorithms", 2000).
 
-/// So many points measure a volume in more than three dimensions.
+/// The number of sample points for estimating a hypervolume in more than three dimensions.
 const SAMPLES: u32 = 4096;
 
-/// The places of the best results in fronts, the best front first: no result of a front beats another
-/// one of it, and each is beaten by one of the front before (Zhang et al., "An Efficient Approach to
-/// Nondominated Sorting for Evolutionary Multiobjective Optimization", 2015). As many whole fronts as
-/// are needed to have `enough` results.
+/// Non-dominated sorting: the indices of the results in Pareto fronts, best first. No result
+/// dominates another in its front, and each is dominated by one in the previous front (Zhang et
+/// al., "An Efficient Approach to Nondominated Sorting for Evolutionary Multiobjective
+/// Optimization", 2015). Returns as many whole fronts as are needed to hold `enough` results.
 pub fn fronts(costs: &[Vec<f64>], violations: &[f64], enough: usize) -> Vec<Vec<usize>> {
     let mut order: Vec<usize> = (0..costs.len()).collect();
     let by_cost = |a: usize, b: usize| {
@@ -23,7 +23,7 @@ pub fn fronts(costs: &[Vec<f64>], violations: &[f64], enough: usize) -> Vec<Vec<
     };
     let (mut fronts, mut placed) = (Vec::<Vec<usize>>::new(), 0);
     for place in order {
-        // Whoever is beaten in one front is beaten in all fronts before it.
+        // A result that is dominated in one front is dominated in all earlier fronts.
         let front = fronts.partition_point(|front| front.iter().any(|other| beats(*other, place)));
         if front < fronts.len() {
             fronts[front].push(place);
@@ -46,8 +46,9 @@ pub fn dominates(a: &[f64], b: &[f64]) -> bool {
     a.iter().zip(b).all(|(a, b)| a <= b) && a.iter().zip(b).any(|(a, b)| a < b)
 }
 
-/// How far the neighbours of each result of a front are apart, summed over the objectives, in parts of
-/// the whole front; infinite at its ends (Deb et al., "A fast and elitist multiobjective genetic
+/// The crowding distance of each result in a front: the normalised distance between its neighbours,
+/// summed over the objectives; infinite at the ends (Deb et al., "A fast and elitist multiobjective
+/// genetic
 /// algorithm: NSGA-II", 2002, section III-B).
 pub fn crowding(costs: &[Vec<f64>]) -> Vec<f64> {
     let mut distances = vec![0.0; costs.len()];
@@ -65,8 +66,8 @@ pub fn crowding(costs: &[Vec<f64>]) -> Vec<f64> {
     distances
 }
 
-/// The volume of what the results beat, as far as it is better than `reference` in everything. Exact
-/// for up to three objectives; for more the share of 4,096 evenly spread points that are beaten.
+/// The hypervolume that the results dominate, bounded by the `reference` point. Exact for up to
+/// three objectives; for more, a quasi-Monte Carlo estimate from 4,096 points.
 pub fn hypervolume(costs: &[Vec<f64>], reference: &[f64]) -> f64 {
     let is_inside = |costs: &&Vec<f64>| costs.iter().zip(reference).all(|(cost, end)| cost < end);
     let inside: Vec<&[f64]> = costs.iter().filter(is_inside).map(Vec::as_slice).collect();
@@ -76,7 +77,7 @@ pub fn hypervolume(costs: &[Vec<f64>], reference: &[f64]) -> f64 {
     if reference.len() > 3 { sampled(&inside, reference) } else { sliced(inside, reference) }
 }
 
-/// What the volume would lose without each of the results.
+/// Each result's exclusive hypervolume contribution.
 pub fn contributions(costs: &[Vec<f64>], reference: &[f64]) -> Vec<f64> {
     let whole = hypervolume(costs, reference);
     let without = |place: usize| {
@@ -86,7 +87,7 @@ pub fn contributions(costs: &[Vec<f64>], reference: &[f64]) -> Vec<f64> {
     (0..costs.len()).map(without).collect()
 }
 
-/// Cuts the volume at each result across the last objective; each slice has one dimension less.
+/// The exact hypervolume, by slicing along the last objective; each slice has one dimension less.
 fn sliced(mut costs: Vec<&[f64]>, reference: &[f64]) -> f64 {
     let last = reference.len() - 1;
     costs.sort_by(|a, b| a[last].total_cmp(&b[last]));
@@ -106,7 +107,7 @@ fn sliced(mut costs: Vec<&[f64]>, reference: &[f64]) -> f64 {
     volume
 }
 
-/// Counts points between the best of each objective and the reference.
+/// Estimates the hypervolume from Sobol points between the ideal point and the reference.
 fn sampled(costs: &[&[f64]], reference: &[f64]) -> f64 {
     let least = |objective: usize| costs.iter().map(|c| c[objective]).fold(f64::INFINITY, f64::min);
     let sides: Vec<(f64, f64)> = (0..reference.len()).map(|o| (least(o), reference[o])).collect();

@@ -1,5 +1,5 @@
-//! What samplers are measured by: functions whose minimum is known (the usual ones of the literature,
-//! one with categories and whole numbers, one with conditions), and tables of measured results.
+//! Benchmark problems for samplers: functions with a known minimum (standard ones from the
+//! literature, one with mixed types, one with conditions), and tables of measured results.
 
 use super::spread::Spread;
 use super::{AskAndTell, LagRule};
@@ -10,13 +10,11 @@ use std::f64::consts::{PI, TAU};
 
 /// A function over a search space.
 pub struct Problem {
-    /// Its name.
     pub name: String,
-    /// Where it is defined.
     pub space: Space,
-    /// Its least value.
+    /// Its global minimum.
     pub least: f64,
-    /// Its value.
+    /// The objective function.
     pub value: Box<dyn Fn(&Config) -> f64 + Send + Sync>,
 }
 
@@ -26,9 +24,9 @@ impl Problem {
         vec![branin(), hartmann6(), rosenbrock5(), ackley10(), mixed(), conditional()]
     }
 
-    /// A table with a cost for each configuration of a space of lists; of the parameters in the order
-    /// of their names, the last one's value changes fastest. The value is the normalised regret, see
-    /// [`Spread::regret`].
+    /// A tabular problem with a cost for each configuration of a discrete space. Costs are in name
+    /// order of the parameters, the last one changing fastest. The objective is the normalised
+    /// regret, see [`Spread::regret`].
     pub fn of_table(name: String, space: Space, costs: Vec<f64>) -> Self {
         let (spread, lists) = (Spread::of(costs.iter().copied()), space.clone());
         let value = move |config: &Config| {
@@ -52,8 +50,7 @@ impl Problem {
         Self { name: name.to_owned(), space, least, value: Box::new(value) }
     }
 
-    /// How far the best of the first 1, 2, … `trials` trials is from the least value. `under_way`
-    /// trials are asked for before the first of them is told.
+    /// The simple regret after 1, 2, … `trials` trials, with `under_way` trials pending at a time.
     pub fn regrets(
         &self,
         sampler: SamplerKind,
@@ -68,7 +65,7 @@ impl Problem {
         self.regrets_of(&search, trials, seed)
     }
 
-    /// The same for a study that states only its sampler and its number of trials.
+    /// The same for a study that sets only its sampler and its number of trials.
     pub fn default_regrets(&self, sampler: SamplerKind, trials: usize, seed: u64) -> Vec<f64> {
         let mut search = self.search(sampler);
         search.inputs = Inputs::Named { lag: search.default_lag(trials as u32) };
@@ -171,8 +168,8 @@ fn ackley10() -> Problem {
     Problem::new("Ackley 10", cube(10, -10.0, 30.0), 0.0, value)
 }
 
-/// Like the settings of a network: a rate on a logarithmic scale, a whole number, a category that
-/// moves the best rate, a switch.
+/// Resembles a network's hyperparameters: a log-scale rate, an integer, a category that shifts the
+/// best rate, and a switch.
 fn mixed() -> Problem {
     let value = |config: &Config| {
         let kind = config.get("kind").and_then(Value::as_text).unwrap_or_default();
@@ -197,8 +194,7 @@ fn mixed() -> Problem {
     Problem::new("mixed", space, 0.0, value)
 }
 
-/// Two families, each with parameters of its own; the one that is better at its best is worse on the
-/// average.
+/// Two families with their own parameters. The one with the better optimum is worse on average.
 fn conditional() -> Problem {
     let value = |config: &Config| {
         let square = |x: f64| x * x;

@@ -1,18 +1,18 @@
-//! Which configurations were proposed before, and one that was not.
+//! Detects configurations that were proposed before, and finds new ones.
 
 use super::{Ask, History, Random, Sampler, Sobol};
 use crate::space::{Domain, Space};
 use crate::value::{Config, Value};
 
-/// So often a configuration is drawn before all are counted through.
+/// The number of random draws before the space is enumerated.
 const DRAWS_MAX: u32 = 200;
-/// So many configurations are counted through.
+/// The largest space that is enumerated.
 const COMBINATIONS_MAX: u64 = 1 << 14;
 
-/// The points of a history, each as one number, in order.
+/// The sorted hashes of a history's points.
 pub(super) struct Seen(Vec<u64>);
 
-/// The same number for the same point, and hardly ever for another one.
+/// A 64-bit hash of a point.
 fn digest(point: &[f64]) -> u64 {
     let mix = |digest: u64, at: &f64| {
         (digest ^ at.to_bits()).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
@@ -21,25 +21,24 @@ fn digest(point: &[f64]) -> u64 {
 }
 
 impl Seen {
-    /// Of these trials.
     pub(super) fn of(history: &History) -> Self {
         let mut digests: Vec<u64> = history.all().map(|(point, _)| digest(point)).collect();
         digests.sort_unstable();
         Self(digests)
     }
 
-    /// Whether the configuration of a settled point was proposed before.
+    /// Whether a snapped point was proposed before.
     pub(super) fn has(&self, point: &[f64]) -> bool {
         self.0.binary_search(&digest(point)).is_ok()
     }
 
-    /// As [`Seen::fresh`]; one that was proposed before if there is no other.
+    /// Like [`Seen::fresh`], but repeats a configuration if there is no new one.
     pub(super) fn unseen(&self, ask: &Ask<'_>) -> Option<Config> {
         self.fresh(ask).or_else(|| evenly(ask))
     }
 
-    /// The next point of a Sobol sequence; if it was proposed before, some configuration that was not.
-    /// `None` if there seems to be none that constraints permit.
+    /// The next Sobol point or, if that is a duplicate, another new configuration. `None` if none
+    /// is found that satisfies the constraints.
     pub(super) fn fresh(&self, ask: &Ask<'_>) -> Option<Config> {
         let is_new = |config: &Config| !self.has(&ask.space.point_of(config));
         if let Some(first) = evenly(ask).filter(is_new) {
@@ -56,7 +55,7 @@ impl Seen {
     }
 }
 
-/// The next point of a Sobol sequence, or any in more dimensions than that has.
+/// The next Sobol point, or a random one if the space has too many dimensions.
 pub(super) fn evenly(ask: &Ask<'_>) -> Option<Config> {
     Sobol.propose(ask).or_else(|| Random.propose(ask))
 }
@@ -80,7 +79,7 @@ fn combinations(space: &Space) -> impl Iterator<Item = Config> {
     })
 }
 
-/// All values of a domain that has few.
+/// All values of a discrete domain.
 fn values(domain: &Domain) -> Vec<Value> {
     let mut domain = domain.clone();
     if let Domain::Int { points, .. } | Domain::Float { points, .. } = &mut domain {

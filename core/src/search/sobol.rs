@@ -11,9 +11,8 @@ pub const MAX_DIMENSIONS: usize = sobol_burley::NUM_DIMENSIONS as usize;
 /// The largest number of trials: the sequence has no more points.
 const MAX_POINTS: u32 = 1 << 16;
 
-/// Point `trial` of the sequence; dimensions belong to parameters in order of name. After the
-/// sequence's 65,536 points another scrambling begins, as it does for a point that breaks a
-/// constraint.
+/// Point `trial` of the sequence; dimensions map to parameters in name order. A new scrambling is
+/// used after the sequence's 65,536 points, and for a point that violates a constraint.
 #[derive(Debug, Clone, Copy)]
 pub struct Sobol;
 

@@ -1,4 +1,4 @@
-//! What samplers that learn have in common, whatever they learn by.
+//! Robustness tests of the GP and CMA-ES samplers.
 
 use super::*;
 use crate::constraint::Constraint;
@@ -8,7 +8,7 @@ use crate::value::Value;
 
 const KINDS: [SamplerKind; 2] = [SamplerKind::Gp, SamplerKind::CmaEs];
 
-/// A search whose results a test makes up.
+/// A search whose results the test supplies.
 struct Search {
     space: Space,
     history: History,
@@ -32,7 +32,7 @@ impl Search {
         sampler(self.kind).propose(&ask).expect("a configuration")
     }
 
-    /// Proposes so many trials, each of which ends before the next one begins.
+    /// Runs this many trials sequentially.
     fn run(mut self, trials: usize, mut outcome: impl FnMut(&Config) -> Outcome) -> Self {
         for _ in 0..trials {
             let config = self.propose();
@@ -60,7 +60,7 @@ fn number(config: &Config, name: &str) -> f64 {
     config[name].as_f64().unwrap()
 }
 
-/// Every kind of domain, a parameter that is not always there, and a constraint.
+/// Every kind of domain, a conditional parameter, and a constraint.
 fn everything() -> Space {
     let text = |words: &[&str]| words.iter().map(|word| Value::from(*word)).collect();
     let mut space = Space::from([
@@ -77,7 +77,7 @@ fn everything() -> Space {
     space
 }
 
-/// Anything that may come of a trial.
+/// A random outcome, including extreme values.
 fn anything(dice: &mut Dice, objectives: usize) -> Outcome {
     let special = [f64::INFINITY, f64::NEG_INFINITY, f64::MAX, f64::MIN, 0.0, 1.0, 1.0, 1e-300];
     match dice.from(0..=9) {

@@ -1,16 +1,16 @@
-//! How good a result is among many that were measured: problems with other units become comparable.
+//! Normalised regret, which makes problems with different units comparable.
 
-/// How far the results of many configurations lie apart.
+/// The minimum and median cost of many configurations.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Spread {
-    /// The least cost.
+    /// The lowest cost.
     pub least: f64,
-    /// The cost that half of the configurations exceed.
+    /// The median cost.
     pub median: f64,
 }
 
 impl Spread {
-    /// Of these costs; those that are no numbers count as endless.
+    /// The spread of these costs; NaN counts as infinite.
     pub fn of(costs: impl Iterator<Item = f64>) -> Self {
         let or_endless = |cost: f64| if cost.is_nan() { f64::INFINITY } else { cost };
         let mut costs: Vec<f64> = costs.map(or_endless).collect();
@@ -19,7 +19,7 @@ impl Spread {
         Self { least: at(0), median: at(costs.len() / 2) }
     }
 
-    /// The normalised regret: 0 for the best configuration, 1 for one in the middle, more for worse.
+    /// The normalised regret: 0 for the best configuration, 1 for the median, more for worse ones.
     pub fn regret(&self, cost: f64) -> f64 {
         (cost - self.least) / (self.median - self.least)
     }

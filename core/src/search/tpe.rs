@@ -1,7 +1,7 @@
 //! Tree-structured Parzen estimator (Bergstra et al., "Algorithms for Hyper-Parameter Optimization",
-//! NeurIPS 2011): proposes what is likely among good trials and unlikely among the others. Both
-//! densities are over all parameters together (Falkner et al., "BOHB", ICML 2018), so that they know
-//! which values go well with each other.
+//! NeurIPS 2011): proposes the candidate with the highest density ratio l(x) / g(x) of good to
+//! other trials. Both densities are multivariate (Falkner et al., "BOHB", ICML 2018), so they
+//! capture interactions between parameters.
 
 mod density;
 mod kernels;
@@ -14,15 +14,15 @@ use crate::value::Config;
 use density::Density;
 use split::Split;
 
-/// So many configurations are compared for each proposal.
+/// The number of candidates compared for each proposal.
 const CANDIDATES: usize = 24;
-/// So many are drawn for each of them if constraints forbid some.
+/// The most draws for each candidate, in case some violate constraints.
 const DRAWS_PER_CANDIDATE: usize = 20;
-/// The kernels of bad trials are so many times as wide as those of as many good ones: what lies beside
-/// a bad trial is hardly better.
+/// The bandwidth of bad trials' kernels relative to good ones: the neighbourhood of a bad trial is
+/// hardly better.
 const WIDENING_OF_BAD: f64 = 2.0;
 
-/// A tree-structured Parzen estimator over all parameters together.
+/// A multivariate tree-structured Parzen estimator.
 #[derive(Debug, Clone, Copy)]
 pub struct Tpe;
 
@@ -43,7 +43,7 @@ impl Sampler for Tpe {
     }
 }
 
-/// Permitted points like the good ones, the least like the bad ones first.
+/// Feasible samples from the good density, sorted by descending log density ratio.
 fn ranked_candidates(ask: &Ask<'_>, split: &Split<'_>) -> Vec<Point> {
     let good = Density::new(ask.space, &split.good, 1.0);
     let bad = Density::new(ask.space, &split.bad, WIDENING_OF_BAD);

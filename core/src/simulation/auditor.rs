@@ -1,5 +1,5 @@
-//! Watches a simulated cluster from outside at every step: what no coordinator may want, and no
-//! order may do.
+//! Checks safety invariants at every step of the simulation: on each command of a leader, and on
+//! its effects.
 
 use super::world::World;
 use crate::cluster::{Catalog, Coordinator, LeaderCommand, Letter, Order, StudyId};
@@ -10,7 +10,7 @@ use crate::unit::Step;
 use std::collections::BTreeMap;
 
 impl World {
-    /// A leader wants something: it must be sound by its own knowledge.
+    /// Checks that a leader's command is valid according to the leader's own knowledge.
     pub(super) fn audit_command(&mut self, term: Term, command: &LeaderCommand) {
         let Some(leading) = self.leaders.get(&term) else { return };
         let coordinator = leading.leader.coordinator();
@@ -33,7 +33,7 @@ impl World {
                 } else if let Some(state) = &attempt.input {
                     let holders = coordinator.holders(state);
                     let named = sources.iter().any(|source| holders.contains(source));
-                    // If nobody has said that it has it, whoever made it is named.
+                    // If no node has reported a copy, the node that produced it is the source.
                     let maker = start.source.is_some_and(|maker| *sources == [maker]);
                     (!named && !maker).then(|| {
                         format!("{study} {} starts from {state} of {sources:?}", attempt.unit)
@@ -48,7 +48,7 @@ impl World {
                 (!named).then(|| format!("{to} is to fetch {blob} from {sources:?}"))
             }
             Order::Release(blob, _) => {
-                // What is damaged may go while others have it.
+                // A corrupt copy may be removed while other nodes hold the blob.
                 let last = coordinator.holders(blob).is_empty();
                 let mut studies = coordinator.studies().filter(|_| last);
                 let needing = studies.find(|(_, study)| needs(study, blob));
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// After a leader's step: the engines' invariants, and one unit a slot over all studies.
+    /// After a leader's step, checks the engines' invariants, and that no slot runs two units.
     pub(super) fn audit_leader(&mut self, term: Term) {
         let Some(leading) = self.leaders.get(&term) else { return };
         let coordinator = leading.leader.coordinator();
@@ -88,8 +88,7 @@ impl World {
         }
     }
 
-    /// A blob has been removed from a disk by order: it may not have been the last one that
-    /// somebody needs.
+    /// Checks that a release command did not remove the last copy of a needed blob.
     pub(super) fn audit_removal(&mut self, at: usize, blob: Digest) {
         let needed = needs_any(&self.catalog, &blob);
         let elsewhere = self.machines.iter().any(|machine| machine.disk.contains(&blob));
@@ -98,9 +97,9 @@ impl World {
         }
     }
 
-    /// A live trial of which this is a checkpoint, and of which nothing lies on two nodes, neither
-    /// as far as its leader knows nor in truth. What faults have taken since the leader decided
-    /// does not count against it, and a study that was on one node had nobody to give copies to.
+    /// A live trial that has `blob` as a checkpoint and has no replicated checkpoint, either in the
+    /// leader's view or in reality. Copies lost to faults do not count against the leader, nor do
+    /// studies that were placed on a single node.
     fn bared_by_the_loss_of<'a>(
         &self,
         coordinator: &Coordinator,
@@ -118,7 +117,7 @@ impl World {
             states.collect::<Vec<_>>()
         };
         let mut its = live.filter(|(_, trial)| states(trial).contains(blob));
-        // Of two trials with the same state the one that let go of it first is not bared now.
+        // If two trials share the checkpoint, the one that released it first is not affected.
         let (Some((id, trial)), None) = (its.next(), its.next()) else { return None };
         let states = states(trial);
         let spared = states.iter().any(|state| lies_twice(state) || self.hurt.contains(state));
@@ -126,7 +125,8 @@ impl World {
     }
 }
 
-/// Whether a trial of the study may go on from this state without a larger budget, or it is the best.
+/// Whether this is the study's best checkpoint, or one that a trial may resume from within the
+/// current budget.
 fn needs(study: &Study, state: &Digest) -> bool {
     let pinned = study.trials.iter().flat_map(|trial| &trial.pinned);
     let mut kept = study.active().flat_map(|trial| trial.needed()).chain(pinned);
@@ -134,14 +134,14 @@ fn needs(study: &Study, state: &Digest) -> bool {
     best == Some(*state) || kept.any(|checkpoint| checkpoint.state == *state)
 }
 
-/// Whether a study of the journal needs this state, or would with a larger budget.
+/// Whether a study in the journal needs this checkpoint, or would with a larger budget.
 pub(super) fn is_of_use(catalog: &Catalog, state: &Digest) -> bool {
     let trials = catalog.studies().flat_map(|(_, listed)| &listed.study.trials);
     let mut lasting = trials.flat_map(Trial::lasting);
     needs_any(catalog, state).is_some() || lasting.any(|checkpoint| checkpoint.state == *state)
 }
 
-/// A study of the journal that needs this state.
+/// A study in the journal that needs this checkpoint.
 pub(super) fn needs_any(catalog: &Catalog, state: &Digest) -> Option<StudyId> {
     let mut studies = catalog.studies();
     studies.find(|(_, listed)| needs(&listed.study, state)).map(|(id, _)| id)

@@ -1,6 +1,6 @@
-//! Who may append: an oracle. One leader at most, with a majority of the voters; what it appended
-//! becomes durable in order, and what a deposed one has under way is refused from some point on. Who
-//! votes is decided by the product, and changed here.
+//! An idealised model of Raft. At most one leader, with a majority of the voters, can append. Its
+//! batches become durable in order, and a deposed leader loses some suffix of those in flight. The
+//! real voter planner decides membership changes, which are applied here.
 
 use super::leader::Leading;
 use super::world::{Happening, World};
@@ -10,14 +10,14 @@ use crate::record::Record;
 use crate::study::Phase;
 use std::collections::BTreeSet;
 
-/// How often the voters look who leads.
+/// How often the voters check for a leader.
 const VOTE_MILLIS: u64 = 200;
 
-/// A voter that has been gone for so long is replaced: less than a storm takes.
+/// A voter that has been offline this long is replaced. It is shorter than the fault period.
 const PATIENCE_MILLIS: u64 = 20_000;
 
 impl World {
-    /// Whether a machine votes and runs, and most of the voters with it.
+    /// Whether a machine is a healthy voter that can reach a majority of the voters.
     fn has_majority(&self, at: usize) -> bool {
         let machine = &self.machines[at];
         self.voters.contains(&machine.id)
@@ -25,7 +25,7 @@ impl World {
             && self.is_majority_with(at, &self.voters)
     }
 
-    /// Whether most of these nodes run and can talk with a machine.
+    /// Whether a majority of these nodes is healthy and can reach a machine.
     fn is_majority_with(&self, at: usize, voters: &BTreeSet<NodeId>) -> bool {
         let with = self.machines.iter().filter(|other| {
             voters.contains(&other.id) && other.is_well(self.now) && self.can_talk(at, other.index)
@@ -41,7 +41,7 @@ impl World {
         self.machines.iter().filter(keeps).count() * 2 > self.voters.len()
     }
 
-    /// The leader looks who should vote, and makes the next change.
+    /// Lets the leader make its next membership change.
     fn look_after_voters(&mut self, at: usize) {
         let now = self.now;
         let seen = |node: NodeId| {
@@ -118,7 +118,7 @@ impl World {
         }
     }
 
-    /// A leader takes over from the journal.
+    /// Starts a new term, with a leader built from the journal.
     pub(super) fn elect(&mut self, at: usize) {
         self.settle_batches();
         self.term = Term(self.term.0 + 1);
@@ -131,7 +131,7 @@ impl World {
         self.obey(term);
     }
 
-    /// Of what the deposed leader had under way, some first batches are durable.
+    /// Makes a random prefix of the deposed leader's in-flight batches durable, and drops the rest.
     pub(super) fn settle_batches(&mut self) {
         while self.random.chance(0.5) {
             let leader = self.leaders.get_mut(&self.term);
@@ -143,7 +143,7 @@ impl World {
         }
     }
 
-    /// Leaders of earlier terms that can talk to a majority learn that their time is over.
+    /// Deposed leaders eventually step down, once they can reach a majority.
     fn tell_the_deposed(&mut self) {
         let current = self.term;
         let earlier: Vec<Term> = self.leaders.keys().copied().filter(|t| *t < current).collect();
@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    /// A leader's next batch is durable, if it still leads and can talk to a majority.
+    /// Commits a leader's next batch, if it still leads and can reach a majority.
     pub(super) fn commit(&mut self, term: Term) {
         let Some(leader) = self.leaders.get(&term).filter(|_| term == self.term) else { return };
         let at = leader.at;
@@ -175,7 +175,7 @@ impl World {
         self.plan(delay, Happening::Durable(term, ticket));
     }
 
-    /// When the next batch is durable: later than all before.
+    /// Schedules the next commit, after all earlier ones.
     pub(super) fn plan_commit(&mut self, term: Term) {
         let slow = self.random.chance(0.02);
         let delay = if slow { self.random.from(50..=800) } else { self.random.from(2..=20) };
@@ -223,7 +223,7 @@ impl World {
         }
     }
 
-    /// Whether all studies have ended, as the journal tells.
+    /// Whether all studies have ended according to the journal.
     fn is_over(&self) -> bool {
         let ended = |catalog: &Catalog| {
             let mut studies = catalog.studies();

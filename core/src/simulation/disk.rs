@@ -1,9 +1,8 @@
-//! The disk of a simulated machine: its blobs, each with the stamp of when it came.
+//! The disk of a simulated machine: its blobs, each with the stamp of its arrival.
 
 use crate::ids::{Digest, Stamp};
 use std::collections::BTreeMap;
 
-/// A disk.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Disk {
     blobs: BTreeMap<Digest, Stamp>,
@@ -20,25 +19,25 @@ impl Disk {
         self.blobs.get(blob).copied()
     }
 
-    /// A blob comes, whether or not it is here; gives back its stamp.
+    /// Stores a blob with a new stamp, even if it is already present. Returns the stamp.
     pub(super) fn insert(&mut self, blob: Digest) -> Stamp {
         self.newest += 1;
         self.blobs.insert(blob, Stamp(self.newest));
         Stamp(self.newest)
     }
 
-    /// Removes a blob unless it has come anew; whether it is gone by that.
+    /// Removes a blob unless it has a newer stamp. Returns whether it was removed.
     pub(super) fn release(&mut self, blob: &Digest, stamp: Stamp) -> bool {
         let due = self.blobs.get(blob).is_some_and(|known| *known <= stamp);
         due && self.blobs.remove(blob).is_some()
     }
 
-    /// A blob is damaged.
+    /// Drops a blob, to simulate corruption.
     pub(super) fn lose(&mut self, blob: &Digest) {
         self.blobs.remove(blob);
     }
 
-    /// Another process begins, which knows only what lies here.
+    /// Resets the stamps, which do not survive a restart.
     pub(super) fn restart(&mut self) {
         self.newest = 0;
         self.blobs.values_mut().for_each(|stamp| *stamp = Stamp(0));

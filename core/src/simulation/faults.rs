@@ -1,5 +1,5 @@
-//! The faults that a simulated cluster suffers. None may take the last copy of data that a study
-//! still needs: that nothing can mend.
+//! Fault injection. No fault may destroy the last copy of data that a study still needs, because
+//! nothing could repair that.
 
 use super::disk::Disk;
 use super::world::{Happening, World};
@@ -8,12 +8,12 @@ use crate::engine::Event;
 use crate::ids::{Digest, Moment, NodeId, SlotId};
 use crate::study::Phase;
 
-/// Something bad.
+/// A fault to inject. `usize` fields are machine indices.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Fault {
-    /// A process dies, and starts again on its disk.
+    /// A process dies, and restarts with its disk intact.
     Killed(usize),
-    /// The same, and the next one after a while.
+    /// A random process is killed, and this repeats periodically.
     KilledInTurn,
     /// All processes die at once.
     AllKilled,
@@ -21,23 +21,23 @@ pub(super) enum Fault {
     Wiped(usize),
     /// A machine never comes back.
     Vanished(usize),
-    /// A machine stands still for a while.
+    /// A machine freezes for a random time.
     Frozen(usize),
-    /// The same for so many milliseconds.
+    /// A machine freezes for this many milliseconds.
     FrozenFor(usize, u64),
-    /// Nothing comes through between two machines; in one direction only, perhaps.
+    /// A network partition between two machines; one-way if the flag is set.
     Cut(usize, usize, bool),
-    /// A machine talks with nobody.
+    /// A machine is partitioned from all others.
     Isolated(usize),
     /// A session breaks.
     SessionLost(usize, usize),
-    /// A node that is well is suspected, or taken for dead.
+    /// Gossip wrongly suspects a healthy node, or declares it dead if the flag is set.
     Slandered(usize, bool),
     /// A disk is full for a while.
     Full(usize),
-    /// A checkpoint on a disk is damaged.
+    /// A checkpoint on a disk is corrupted.
     Damaged(usize),
-    /// Data on a disk is damaged that another machine has too.
+    /// A data blob that another machine also holds is corrupted.
     DataDamaged(usize),
     /// A trainer dies.
     TrainerKilled(usize),
@@ -45,13 +45,13 @@ pub(super) enum Fault {
     Deposed,
     /// The leader's process dies.
     LeaderKilled,
-    /// A node leaves.
+    /// A node is drained.
     Drained(usize),
-    /// Somebody pauses a study.
+    /// A user pauses a study.
     Paused,
-    /// Somebody changes a study's share.
+    /// A user changes a study's priority.
     Prioritised,
-    /// Somebody cancels a study.
+    /// A user cancels a study.
     Cancelled,
 }
 
@@ -173,7 +173,7 @@ impl World {
         }
     }
 
-    /// The process on a machine ends; what was under way to and from it is lost.
+    /// Ends the process on a machine. Its in-flight messages and transfers are lost.
     pub(super) fn stop(&mut self, at: usize) -> Option<Life> {
         if !self.machines[at].is_up() {
             return None;
@@ -230,7 +230,7 @@ impl World {
         }
     }
 
-    /// A machine is gone for good, with all that it had. Two others stay at least.
+    /// Removes a machine and its disk permanently. At least two others remain.
     fn vanish(&mut self, at: usize) {
         let others = self.machines.iter().filter(|it| it.index != at && !it.gone && it.boot > 0);
         let stays = others.count() < 2 || !self.can_spare(at) || !self.can_lose_vote(at);
@@ -242,7 +242,7 @@ impl World {
         self.outcome.vanished += 1;
     }
 
-    /// What lay on a machine's disk is lost; whether its process ran.
+    /// Erases a machine's disk. Returns whether its process was running.
     fn lose_disk(&mut self, at: usize) -> bool {
         let was_up = self.stop(at).is_some();
         let others =
@@ -257,8 +257,8 @@ impl World {
         was_up
     }
 
-    /// Whether others have all data on this machine's disk that is still needed, and the best
-    /// states of what has ended.
+    /// Whether other machines hold all needed data on this machine's disk, and the best checkpoints
+    /// of ended studies.
     fn can_spare(&self, at: usize) -> bool {
         let ended = |name: &str| {
             let listed = self.catalog.named(name);
@@ -272,7 +272,7 @@ impl World {
             let shared = manifest.shared().map(|blob| (blob, None));
             manifest.partitions.iter().zip(places).chain(shared)
         });
-        // What is about to be removed, or to leave, is no copy to count on.
+        // A copy that is about to be removed, or is on a draining node, does not count.
         let has = |blob: &Digest, placed: Option<&Vec<NodeId>>| {
             let mut others = self.machines.iter().filter(|m| m.index != at && !m.gone);
             others.any(|machine| {
@@ -307,7 +307,7 @@ impl World {
         }
     }
 
-    /// A frozen machine goes on, and is heard again.
+    /// Resumes a frozen machine.
     pub(super) fn thaw(&mut self, at: usize) {
         let now = self.now;
         let machine = &mut self.machines[at];
@@ -321,7 +321,7 @@ impl World {
         manifests.any(|m| m.blobs().any(|b| b.digest == *blob))
     }
 
-    /// Some data of a disk is gone that lies elsewhere too.
+    /// Drops a random data blob of a disk that another machine also holds.
     fn damage_data(&mut self, at: usize) {
         let elsewhere = |blob: &&Digest| {
             let mut others = self.machines.iter().filter(|m| m.index != at && !m.gone);
@@ -335,7 +335,7 @@ impl World {
         }
     }
 
-    /// Some checkpoint of a disk is gone.
+    /// Drops a random checkpoint of a disk.
     fn damage(&mut self, at: usize) {
         let states = self.machines[at].disk.blobs().filter(|blob| !self.is_data(blob)).copied();
         let states: Vec<Digest> = states.collect();

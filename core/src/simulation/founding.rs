@@ -1,8 +1,8 @@
-//! How a simulated cluster comes to exist: machines that start at any time with any seeds, gossip that
-//! takes its time, processes that die and disks that are lost while it is founded.
+//! Simulates cluster bootstrap: machines start at random times with random seed nodes, gossip is
+//! slow, processes die and disks are lost.
 //!
-//! What nodes decide is the product's own. Gossip and the journal's members are simulated: a change of
-//! voters takes place if more than half of the old and of the new ones can talk with the leader.
+//! The nodes run the real bootstrap logic. Gossip and Raft membership are simulated: a voter change
+//! succeeds if the leader can reach a majority of both the old and the new voters.
 
 use super::{Failed, Random, Trace};
 use crate::cluster::{
@@ -14,19 +14,19 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long a step takes.
 const STEP_MILLIS: u64 = 50;
 
-/// Whoever has not been heard of for so long is not there.
+/// A node that has been silent this long counts as absent.
 const SILENCE_MILLIS: u64 = 2_000;
 
-/// A voter that is gone for so long while the cluster is founded is replaced.
+/// A voter that is offline this long during bootstrap is replaced.
 const PATIENCE_MILLIS: u64 = 5_000;
 
-/// After this time nothing bad happens any more.
+/// No faults are injected after this time.
 const STORMY_MILLIS: u64 = 40_000;
 
 /// By then there must be a cluster.
 const END_MILLIS: u64 = 180_000;
 
-/// What a machine has heard of another one.
+/// A machine's latest gossip about another one.
 #[derive(Debug, Clone, Copy)]
 struct Heard {
     node: NodeId,
@@ -44,9 +44,9 @@ struct Place {
     journal: Option<ClusterId>,
     /// The cluster that it remembers.
     member: Option<ClusterId>,
-    /// Whom it is told to look for.
+    /// Its seed nodes.
     seeds: BTreeSet<usize>,
-    /// What it has heard, by machine.
+    /// Its gossip state, by machine.
     heard: BTreeMap<usize, Heard>,
     cut_until: Moment,
 }
@@ -79,7 +79,7 @@ struct Beginning {
     lines: Vec<String>,
 }
 
-/// Founds a cluster; gives back how many came to exist.
+/// Simulates a bootstrap, and returns the number of clusters that were established.
 pub(super) fn found(seed: u64, trace: Option<&mut Trace>) -> Result<u64, Failed> {
     let mut world = Beginning::draw(seed);
     let outcome = world.run();
@@ -112,7 +112,8 @@ impl Beginning {
             let node = world.new_number();
             let late = world.random.chance(0.5);
             let starts = if late { world.random.from(1..=15_000) } else { 0 };
-            // Some machine that was named before, or the next one of the first, and others.
+            // One seed is an earlier machine (for the first machine, the second). The others are
+            // random.
             let earlier = world.random.from(0..=at.saturating_sub(1) as u64);
             let another = if at == 0 { 1.min(count as u64 - 1) } else { earlier };
             let mut seeds = BTreeSet::from([another]);
@@ -133,7 +134,7 @@ impl Beginning {
         world
     }
 
-    /// Numbers are drawn, so that they say nothing of who was first.
+    /// Ids are random, so that they do not reflect the start order.
     fn new_number(&mut self) -> NodeId {
         self.numbers += 1;
         NodeId(self.random.from(1..=1_000) * 1_000 + self.numbers)
@@ -149,7 +150,8 @@ impl Beginning {
                 self.live(at);
             }
             let existing = self.journals.values().filter(|journal| journal.exists).count();
-            // A voter that lost its disk is a new node, which can help to found another cluster.
+            // A voter that lost its disk is a new node, which can help to bootstrap another
+            // cluster.
             let voters = self.journals.values().filter(|it| it.exists).flat_map(|it| &it.voters);
             let wiped = voters.filter(|node| self.place_of(**node).is_none()).count();
             let possible = (self.places.len() + wiped) / self.voters as usize;
@@ -172,7 +174,7 @@ impl Beginning {
         }
     }
 
-    /// What a machine does in a step.
+    /// Runs one machine for one step.
     fn live(&mut self, at: usize) {
         if let Some(starts) = self.places[at].starts {
             if starts > self.now {
@@ -215,7 +217,7 @@ impl Beginning {
         place.heard.clear();
     }
 
-    /// Whoever loses more than half of the voters' disks has lost the cluster.
+    /// Whether a majority of the voters keep their disks. Otherwise the cluster would be lost.
     fn can_lose_disk(&self, at: usize) -> bool {
         let stays = |node: &&NodeId| {
             self.places.iter().enumerate().any(|(other, it)| other != at && it.node == **node)
@@ -231,7 +233,7 @@ impl Beginning {
         place.founding = Founding::new(node, self.voters);
     }
 
-    /// A machine tells another one all that it has heard, and hears as much.
+    /// Exchanges gossip state with a random known machine.
     fn gossip(&mut self, at: usize) {
         let known: BTreeSet<usize> =
             self.places[at].seeds.iter().chain(self.places[at].heard.keys()).copied().collect();
@@ -258,7 +260,7 @@ impl Beginning {
         well(a) && well(b)
     }
 
-    /// The others that a machine hears, by number.
+    /// The peers that a machine has recently heard from, by id.
     fn others(&self, at: usize) -> BTreeMap<NodeId, Belonging> {
         let place = &self.places[at];
         let there = place.heard.iter().filter(|(machine, heard)| {
@@ -287,7 +289,8 @@ impl Beginning {
         }
     }
 
-    /// What a node does that keeps a journal of a cluster that does not exist, as far as it knows.
+    /// One step of a node that stores the journal of a cluster that it believes is still
+    /// bootstrapping.
     fn keep(&mut self, at: usize, cluster: ClusterId) {
         let node = self.places[at].node;
         let Some(journal) = self.journals.get(&cluster) else { return };
@@ -355,7 +358,8 @@ impl Beginning {
         self.change(at, cluster, change);
     }
 
-    /// Whom a leader may count on: members of its journal, and nodes that back one of them.
+    /// The nodes that a leader may count on: the members of its journal, and the nodes that back
+    /// one of them.
     fn seen_from(&self, at: usize, cluster: ClusterId, journal: &Journal) -> Vec<Seen> {
         let others = self.others(at);
         let me = (self.places[at].node, Belonging::Founding(cluster));

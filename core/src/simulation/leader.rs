@@ -1,23 +1,22 @@
-//! The hands of a simulated leader: what the product's state machine wants is done here.
+//! Drives the real [`Leader`] state machine and executes its commands in the simulation.
 
 use super::world::{Happening, World};
 use crate::cluster::{ClusterEvent, ClusterRecord, Leader, LeaderCommand, Life, Presence, Ticket};
 use crate::ids::{Moment, Term};
 use std::collections::VecDeque;
 
-/// A silent node is suspected after this time, and taken for dead after the other.
+/// How long a node is silent before gossip suspects it and, below, declares it dead.
 const SUSPECTED_MILLIS: u64 = 1000;
 const LEFT_MILLIS: u64 = 2000;
 
-/// A process that leads, or thinks so.
+/// A process that is the leader, or believes that it is.
 pub(super) struct Leading {
-    /// The machine, and which life of it.
     pub(super) at: usize,
     pub(super) boot: u64,
     pub(super) leader: Leader,
-    /// What is not durable yet.
+    /// Batches that are not durable yet.
     pub(super) batches: VecDeque<(Ticket, Vec<ClusterRecord>)>,
-    /// When it will be woken next.
+    /// When it is woken next.
     wakes: Option<Moment>,
 }
 
@@ -37,7 +36,7 @@ impl World {
         self.leaders.get(&term).is_some_and(|it| self.machines[it.at].lives(it.boot))
     }
 
-    /// Tells a leader something, and does what it wants.
+    /// Calls a leader and executes the resulting commands.
     pub(super) fn lead_by(&mut self, term: Term, tell: impl FnOnce(&mut Leader, Moment)) {
         if !self.is_leading(term) {
             return;
@@ -49,7 +48,7 @@ impl World {
         self.obey(term);
     }
 
-    /// As [`World::lead_by`], for what concerns the coordinator.
+    /// Sends an event to a leader's coordinator, through [`World::lead_by`].
     pub(super) fn lead(&mut self, term: Term, event: ClusterEvent) {
         self.lead_by(term, |leader, now| leader.handle(now, event));
     }
@@ -78,7 +77,8 @@ impl World {
         self.set_alarm(term);
     }
 
-    /// Has a leader woken when it wants to be, and from time to time.
+    /// Schedules a leader's next wake-up: at its deadline, or at the poll interval if that is
+    /// sooner.
     fn set_alarm(&mut self, term: Term) {
         let latest = Moment(self.now.0 + self.scenario.look_millis);
         let Some(leading) = self.leaders.get_mut(&term) else { return };
@@ -91,7 +91,7 @@ impl World {
 
     pub(super) fn wake(&mut self, term: Term, at: Moment) {
         let Some(leading) = self.leaders.get_mut(&term) else { return };
-        // One that came before another was wanted sooner.
+        // Ignore a wake-up that an earlier one has superseded.
         if leading.wakes.take_if(|wakes| *wakes == at).is_none() || !self.is_leading(term) {
             return;
         }
@@ -99,7 +99,8 @@ impl World {
         self.lead_by(term, Leader::tick);
     }
 
-    /// How a machine seems to a leader. Gossip goes round a cut between two machines.
+    /// A machine's liveness according to gossip, which routes around a partition between two
+    /// machines.
     fn presence(&self, at: usize) -> Presence {
         let (machine, now) = (&self.machines[at], self.now);
         let silent = machine.silent_since.map(|since| now.millis_since(since));
@@ -111,7 +112,7 @@ impl World {
         }
     }
 
-    /// Compares what gossip says with who has reported.
+    /// Passes every machine's gossip and session state to a leader.
     fn look_around(&mut self, term: Term) {
         for at in 0..self.machines.len() {
             let (id, life) = (self.machines[at].id, self.machines[at].life());
@@ -122,7 +123,7 @@ impl World {
         }
     }
 
-    /// A process refuses connections.
+    /// Tells the leaders that a process refuses connections.
     pub(super) fn gone(&mut self, life: &Life) {
         let machine = self.machines.iter().find(|machine| machine.is_called(life));
         let ended = machine.filter(|machine| !machine.is_up() && machine.boot == life.boot);
@@ -133,9 +134,9 @@ impl World {
         }
     }
 
-    /// Somebody asks the leader to let a node go.
+    /// Asks the leader to drain a node.
     ///
-    /// Not when too few are left: who drains the last nodes has stopped the cluster.
+    /// Does nothing if too few nodes would remain, because that would stop the cluster.
     pub(super) fn ask_to_drain(&mut self, at: usize) {
         let stays = |machine: &&super::machine::Machine| {
             machine.index != at && machine.is_up() && !machine.is_draining()

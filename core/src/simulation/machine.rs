@@ -1,5 +1,5 @@
-//! A simulated machine: a disk, and the process of a node that lives on it for a while. What the
-//! node does is the product's own [`Node`]; its trainers compute by waiting.
+//! A simulated machine: a disk and a node process. The process runs the real [`Node`] state
+//! machine, and its trainers only wait instead of computing.
 
 use super::disk::Disk;
 use super::scenario::MachineSpec;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The numerics class of most machines.
 pub(super) const CLASS: Digest = Digest([7; 32]);
 
-/// Few, so that reports come in parts.
+/// Small, so that reports are split into several messages.
 const BLOBS_A_LETTER: usize = 10;
 
 /// A unit that a trainer computes.
@@ -23,40 +23,39 @@ pub(super) struct Job {
     pub(super) study: StudyId,
     pub(super) start: Box<Start>,
     pub(super) began: Moment,
-    /// Tells it from earlier ones.
+    /// Distinguishes it from earlier jobs.
     pub(super) number: u64,
-    /// It will never come to an end.
+    /// It never finishes.
     pub(super) hangs: bool,
 }
 
-/// A machine.
 #[derive(Debug, Clone)]
 pub(super) struct Machine {
     pub(super) index: usize,
     name: Arc<str>,
     pub(super) id: NodeId,
-    /// The number that its next process draws, as its disk is lost.
+    /// The id of its next process, if its disk was lost.
     pub(super) next_id: Option<NodeId>,
     pub(super) boot: u64,
     pub(super) slots: u32,
     /// The process, while it runs.
     pub(super) node: Option<Node>,
-    /// It has left for good.
+    /// It has left permanently.
     pub(super) gone: bool,
     pub(super) jobs: BTreeMap<SlotId, Job>,
     /// Users' processes that wait between two units.
     pub(super) processes: BTreeMap<SlotId, (StudyId, TrialId)>,
     pub(super) disk: Disk,
-    /// What was computed when the last process died.
+    /// The units that were running when the last process died.
     pub(super) died_with: Vec<(StudyId, Try)>,
     pub(super) slowness: f64,
-    /// Until then it neither computes nor says anything.
+    /// Until then it neither computes nor sends messages.
     pub(super) frozen_until: Moment,
-    /// Until then its disk takes nothing.
+    /// Until then its disk is full.
     pub(super) full_until: Moment,
-    /// Since when nobody hears of it.
+    /// When it became unresponsive.
     pub(super) silent_since: Option<Moment>,
-    /// Until then it is wrongly suspected, or even taken for dead.
+    /// Until then it is wrongly suspected, or declared dead if the flag is set.
     pub(super) slandered: Option<(Moment, bool)>,
 }
 
@@ -96,7 +95,7 @@ impl Machine {
         self.node.is_some()
     }
 
-    /// Whether this life of it goes on.
+    /// Whether this incarnation is still running.
     pub(super) fn lives(&self, boot: u64) -> bool {
         self.is_up() && self.boot == boot
     }
@@ -109,7 +108,7 @@ impl Machine {
         self.frozen_until > now
     }
 
-    /// Whether it runs and is heard.
+    /// Whether it is running and not frozen.
     pub(super) fn is_well(&self, now: Moment) -> bool {
         self.is_up() && !self.is_frozen(now)
     }
@@ -131,7 +130,7 @@ impl Machine {
         self.node = Some(Node::new(about, self.died_with.clone()));
     }
 
-    /// The process dies; its disk stays, and the note of what it computed.
+    /// Kills the process. Its disk survives, with the list of units that were running.
     pub(super) fn die(&mut self, now: Moment) {
         let noted = self.jobs.values().map(|job| (job.study, job.start.attempt));
         self.died_with = noted.collect();

@@ -1,24 +1,24 @@
-//! Sessions between machines: letters come in order, late, twice or not at all; what was under
-//! way is lost with a session.
+//! Simulated sessions between machines. Messages arrive in order, but may be late, duplicated or
+//! lost. Those in flight are lost with their session.
 
 use super::world::{Happening, World};
 use crate::cluster::node::NodeEvent;
 use crate::cluster::{Letter, Life, News};
 use crate::ids::Moment;
 
-/// A session that nothing comes through for so long is given up.
+/// A session is dropped after this long without traffic.
 pub(super) const SILENCE_MILLIS_MAX: u64 = 15_000;
 
-/// What lies between two machines.
+/// The connection between two machines.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Link {
-    /// Rises when a session is lost.
+    /// Increases when a session is lost.
     session: u64,
     /// No session until then.
     down_until: Moment,
-    /// Nothing comes through until then: towards the higher number, and back.
+    /// Partitioned until then, per direction: towards the higher index, and back.
     cut_until: [Moment; 2],
-    /// When the last letter arrives.
+    /// The arrival time of the last message, per direction.
     last: [Moment; 2],
 }
 
@@ -27,7 +27,7 @@ impl World {
         self.links.entry((a.min(b), a.max(b))).or_default()
     }
 
-    /// Whether packets come through from one machine to another.
+    /// Whether packets get from one machine to another.
     pub(super) fn comes_through(&self, from: usize, to: usize) -> bool {
         let link = self.links.get(&(from.min(to), from.max(to))).copied().unwrap_or_default();
         from == to || link.cut_until[usize::from(from > to)] <= self.now
@@ -57,7 +57,7 @@ impl World {
         others.for_each(|other| self.lose_session(machine, other, 0));
     }
 
-    /// Cuts the way from one machine to another for a while.
+    /// Partitions one direction of a link for a while.
     pub(super) fn cut(&mut self, from: usize, to: usize, millis: u64) {
         let until = Moment(self.now.0 + millis);
         let way = usize::from(from > to);
@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// Sends a letter. Whether it arrives shows later.
+    /// Sends a message, which may be lost.
     pub(super) fn send(&mut self, from: &Life, to: &Life, letter: Letter) {
         let (Some(a), Some(b)) = (self.place(from), self.place(to)) else { return };
         let (now, here) = (self.now, a == b);
@@ -113,7 +113,7 @@ impl World {
             Letter::Order(term, order) => {
                 self.tell(b, NodeEvent::Ordered { from: from.clone(), term, order });
             }
-            // Whoever delivers letters answers, in the product too.
+            // The transport acknowledges heartbeats, as it does in the product.
             Letter::Beat(term, number) => {
                 self.send(to, from, Letter::News(term, News::Beat(number)));
             }
@@ -125,7 +125,7 @@ impl World {
         }
     }
 
-    /// The machine on which a node of this name lives.
+    /// The index of the machine with this node name.
     pub(super) fn place(&self, life: &Life) -> Option<usize> {
         self.machines.iter().position(|machine| machine.is_called(life))
     }

@@ -1,4 +1,4 @@
-//! The hands of a simulated node: what the product's state machine wants is done here.
+//! Drives the real node state machine and executes its commands in the simulation.
 
 use super::machine::Job;
 use super::states::output;
@@ -12,13 +12,13 @@ use crate::ids::{Digest, Moment, SlotId};
 use crate::program::ProgramOutput;
 use crate::unit::{Failure, Output, Step};
 
-/// How often a node hears that time passes.
+/// The interval of a node's heartbeat tick.
 const BEAT_MILLIS: u64 = 1000;
 
-/// Bytes that every node says it can take.
+/// The free space that every node reports.
 const ROOM: u64 = 1 << 40;
 
-/// Into how many batches each unit falls.
+/// The number of batches per unit.
 const BATCHES: u64 = 10;
 
 impl World {
@@ -33,7 +33,7 @@ impl World {
         self.plan(BEAT_MILLIS, Happening::Beaten { machine: at, boot });
     }
 
-    /// Tells a node something, and does what it wants.
+    /// Sends an event to a node and executes the resulting commands.
     pub(super) fn tell(&mut self, at: usize, event: NodeEvent) {
         let now = self.now;
         if let Some(node) = &mut self.machines[at].node {
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// As [`World::tell`], if the life of the node goes on.
+    /// Like [`World::tell`], but only if this incarnation is still running.
     pub(super) fn tell_life(&mut self, at: usize, boot: u64, event: NodeEvent) {
         if self.machines[at].lives(boot) {
             self.tell(at, event);
@@ -95,7 +95,7 @@ impl World {
         }
     }
 
-    /// A trainer begins a unit.
+    /// Starts a unit on a trainer.
     fn begin(&mut self, at: usize, study: StudyId, start: Box<Start>) {
         self.jobs += 1;
         let (began, number, attempt) = (self.now, self.jobs, start.attempt);
@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    /// What keeps a unit from beginning: its state or its data is not here.
+    /// The failure of a unit whose input checkpoint or data is not on the machine.
     fn obstacle(&mut self, at: usize, study: StudyId, attempt: &Try) -> Option<Failure> {
         let disk = &self.machines[at].disk;
         if let Some(state) = attempt.input.filter(|state| !disk.contains(state)) {
@@ -137,7 +137,7 @@ impl World {
         Some(data.digest)
     }
 
-    /// A trainer comes to the end of a unit.
+    /// Completes a trainer's unit.
     pub(super) fn computed(&mut self, at: usize, boot: u64, slot: SlotId, number: u64) {
         if !self.machines[at].lives(boot) {
             return;
@@ -149,7 +149,7 @@ impl World {
         let Some(job) = jobs.remove(&slot) else { return };
         let (study, attempt) = (job.study, job.start.attempt);
         if self.plan_of(study).is_some_and(|plan| plan.kills_its_node(attempt.unit.trial)) {
-            // Noted as under way: so it is found after the next start.
+            // Keep the job, so that the next process reports it as interrupted.
             self.machines[at].jobs.insert(slot, job);
             self.outcome.crashes += 1;
             return self.kill(at);
@@ -164,7 +164,7 @@ impl World {
         self.tell(at, NodeEvent::Ended(study, event, stamp));
     }
 
-    /// What comes of a unit.
+    /// The outcome of a unit, with injected failures.
     fn result(
         &mut self,
         at: usize,
@@ -231,18 +231,18 @@ impl World {
         self.plan(BEAT_MILLIS, Happening::Beaten { machine: at, boot });
     }
 
-    /// A trainer dies; its successor is idle.
+    /// Kills a trainer. Its replacement is idle.
     pub(super) fn kill_trainer(&mut self, slot: SlotId, at: usize) {
         self.machines[at].jobs.remove(&slot);
         self.machines[at].processes.remove(&slot);
         self.tell(at, NodeEvent::TrainerLost(slot));
     }
 
-    /// A node may leave: its process ends.
+    /// Ends the process of a drained node.
     fn dismiss(&mut self, at: usize) {
         self.stop(at);
         let back = self.random.from(3_000..=30_000);
-        // Of those that do not vote some are gone for good.
+        // Some non-voters never return.
         if !self.voters.contains(&self.machines[at].id) && self.random.chance(0.5) {
             self.machines[at].gone = true;
         } else {
@@ -250,7 +250,7 @@ impl World {
         }
     }
 
-    /// The moment at which a frozen machine thaws, if it is frozen.
+    /// When a frozen machine resumes; `None` if it is not frozen.
     pub(super) fn thaws_at(&self, at: usize) -> Option<Moment> {
         let until = self.machines[at].frozen_until;
         (until > self.now).then_some(until)

@@ -1,4 +1,4 @@
-//! The judge at the end of a simulated cluster: looks at the journal and at the disks.
+//! Checks the journal and the disks at the end of a simulation, and formats trace lines.
 
 use super::auditor::is_of_use;
 use super::states::{check_states, check_trial};
@@ -15,14 +15,14 @@ pub(super) fn judge(world: &World) -> Result<(), String> {
         if known.is_none_or(|(_, study)| *study != listed.study) {
             return Err(format!("the journal's {id} differs from the leader's"));
         }
-        // One that was removed was judged then.
+        // Removed studies were checked at their removal.
         judge_study(world, id, listed).map_err(|what| format!("{id}: {what}"))?;
     }
     world.judge_waste()?;
     judge_disks(world)
 }
 
-/// What a study came to that is over.
+/// Checks the result of an ended study.
 pub(super) fn judge_study(world: &World, id: StudyId, listed: &Listed) -> Result<(), String> {
     let study = &listed.study;
     let plan = world.plan_of(id).ok_or("nobody submitted it")?;
@@ -47,7 +47,7 @@ pub(super) fn judge_study(world: &World, id: StudyId, listed: &Listed) -> Result
     trials.try_for_each(|trial| check_trial(plan, study, trial))
 }
 
-/// Nothing lies anywhere that nobody needs, and what is kept lies on two nodes.
+/// Checks that no garbage or process remains, and that best checkpoints have two replicas.
 fn judge_disks(world: &World) -> Result<(), String> {
     let there: Vec<_> = world.machines.iter().filter(|m| m.is_up() && !m.is_draining()).collect();
     for machine in &there {
@@ -66,7 +66,7 @@ fn judge_disks(world: &World) -> Result<(), String> {
     for (id, listed) in world.catalog.studies() {
         let Some((_, best)) = listed.study.best() else { continue };
         let copies = there.iter().filter(|machine| machine.disk.contains(&best.state)).count();
-        // Damage to what nobody reads is not noticed.
+        // Corruption of a blob that is never read goes undetected.
         if copies < there.len().min(2) && !world.damaged.contains(&best.state) {
             return Err(format!("the best state of {id} lies on {copies} nodes"));
         }
@@ -74,7 +74,7 @@ fn judge_disks(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a blob is data that is placed on this node, or not yet on all whom it is placed on.
+/// Whether a blob is data that is placed on this node, or has not yet reached all its holders.
 fn is_data_of(world: &World, node: NodeId, blob: &Digest) -> bool {
     let has = |holder: &NodeId| {
         let mut machines = world.machines.iter();
@@ -89,7 +89,7 @@ fn is_data_of(world: &World, node: NodeId, blob: &Digest) -> bool {
     })
 }
 
-/// Why a history is not over.
+/// Describes the state of a simulation that did not finish.
 pub(super) fn what_is_open(world: &World) -> String {
     let studies = world.catalog.studies().map(|(id, listed)| {
         let ended = listed.study.trials.iter().filter(|trial| trial.end.is_some()).count();
@@ -102,7 +102,7 @@ pub(super) fn what_is_open(world: &World) -> String {
     format!("{}; {} leads", studies.join(", "), leader)
 }
 
-/// A happening, short.
+/// A trace line for a simulation event.
 pub(super) fn words(happening: &Happening) -> String {
     match happening {
         Happening::Delivered { from, to, letter, .. } => {
@@ -161,7 +161,7 @@ fn told(event: &crate::engine::Event) -> String {
     }
 }
 
-/// A command, short.
+/// A trace line for a leader's command.
 pub(super) fn command_words(command: &LeaderCommand) -> String {
     match command {
         LeaderCommand::Append { ticket, records } => {

@@ -1,4 +1,4 @@
-//! What a simulated cluster starts from: machines, studies, and how bad the weather is.
+//! The inputs of a simulation: machines, studies and fault rates.
 
 use super::study::StudyPlan;
 use super::unequal::Unequal;
@@ -7,22 +7,21 @@ use crate::random::Random;
 /// A machine of the cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MachineSpec {
-    /// Its slots.
     pub slots: u32,
-    /// Its units take so many times as long as elsewhere.
+    /// The factor by which its units are slower than normal.
     pub slowness: f64,
-    /// When it starts first, in milliseconds.
+    /// When it first starts, in milliseconds.
     pub joins_at: u64,
 }
 
-/// Nodes that are killed again and again, beside all other faults.
+/// Periodic node kills, in addition to all other faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Kills {
-    /// So many milliseconds lie between two kills.
+    /// The interval between two kills.
     pub every_millis: u64,
-    /// The last one comes before this time.
+    /// No kill happens after this time.
     pub until_millis: u64,
-    /// A node is away for at most so many milliseconds.
+    /// The maximum downtime after a kill.
     pub away_millis: u64,
 }
 
@@ -35,26 +34,25 @@ pub struct Scenario {
     pub voters: usize,
     /// How many nodes hold each partition.
     pub replicas: u32,
-    /// The studies.
     pub studies: Vec<StudyPlan>,
-    /// How many faults strike.
+    /// The number of faults to inject.
     pub faults: u32,
-    /// Within this time, in milliseconds.
+    /// The length of the period in which faults are injected.
     pub stormy_millis: u64,
-    /// What else kills nodes.
+    /// Periodic kills, if any.
     pub kills: Option<Kills>,
-    /// Probability that a letter is delivered twice.
+    /// Probability that a message is delivered twice.
     pub duplicates: f64,
-    /// Probability that a letter is lost although its session lives.
+    /// Probability that a message is lost although its session is open.
     pub losses: f64,
-    /// How often leaders look at the nodes, in milliseconds.
+    /// How often leaders poll the nodes' liveness.
     pub look_millis: u64,
     /// How its machines and links differ.
     pub unequal: Unequal,
 }
 
 impl Scenario {
-    /// The scenario of a seed.
+    /// The random scenario of a seed.
     pub fn draw(seed: u64) -> Self {
         let mut scenario = Self::draw_without_programs(seed);
         let mut random = Random::new(!seed);
@@ -63,7 +61,8 @@ impl Scenario {
         scenario
     }
 
-    /// The same with built-in models only, and nothing [`Unequal`]. Named scenarios depend on its draws.
+    /// Like [`Scenario::draw`], with only built-in models and no [`Unequal`]. Regression seeds
+    /// depend on the order of its draws.
     pub fn draw_without_programs(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0xc105_7e25_eed0_0002);
         let voters = random.pick(&[1, 3, 3, 3, 5]);

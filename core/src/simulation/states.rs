@@ -1,4 +1,4 @@
-//! What simulated units compute, by hashing, and whether a journal's states follow from each other.
+//! Simulated training as a hash chain, and checks that a journal's checkpoints form such a chain.
 
 use super::study::StudyPlan;
 use crate::hop::rotation_order;
@@ -11,7 +11,7 @@ use crate::trial::Trial;
 use crate::unit::{Failure, Metrics, Output, Step, Unit};
 use std::collections::BTreeMap;
 
-/// What training on a partition makes of a state: a pure function, as the real one is.
+/// The checkpoint after training on a partition. Like real training, it is a pure function.
 fn trained(input: Option<Digest>, trial: TrialId, epoch: Epoch, partition: PartitionId) -> Digest {
     let mut bytes = Seed::of_unit(0, trial, epoch, partition).0.to_vec();
     bytes.extend(input.map_or([0; 32], |state| state.0));
@@ -29,8 +29,8 @@ pub(crate) fn output(unit: Unit, input: Option<Digest>, millis: u64, diverges: b
     Output { state, bytes: 1, metrics, millis, program: None }
 }
 
-/// Every committed state must follow from the one before it, also across roll-backs. A trial
-/// begins with the state `untrained`, or with that of another one at the end of an epoch.
+/// Checks that every committed checkpoint follows from the previous one, also across rollbacks. A
+/// trial starts from `untrained`, or from another trial's end-of-epoch checkpoint.
 pub(super) fn check_states(journal: &[Entry], untrained: Option<Digest>) -> Result<(), String> {
     let mut states: BTreeMap<(TrialId, Epoch, u32), Digest> = BTreeMap::new();
     let mut progress: BTreeMap<TrialId, (Epoch, u32)> = BTreeMap::new();
@@ -73,8 +73,8 @@ pub(super) fn check_states(journal: &[Entry], untrained: Option<Digest>) -> Resu
     Ok(())
 }
 
-/// A trial must have ended for a reason that the plan gives, and in `rotation` with the state of an
-/// undisturbed run.
+/// Checks that a trial ended for a reason that the plan allows and, in `rotation` order, with the
+/// checkpoint of a fault-free run.
 pub(super) fn check_trial(plan: &StudyPlan, study: &Study, trial: &Trial) -> Result<(), String> {
     let id = trial.id;
     let epochs = trial.last_epoch().0;
@@ -82,7 +82,7 @@ pub(super) fn check_trial(plan: &StudyPlan, study: &Study, trial: &Trial) -> Res
     let expected = match &trial.end {
         Some(End::Completed) => epochs == plan.epochs && !is_bad,
         Some(End::Stopped) => plan.policy != PolicyKind::None,
-        // The node that had the only copy of the state from which it was to go on may have died.
+        // The only copy of the checkpoint that it was to inherit may have been lost.
         Some(End::Failed(Failure::StateUnusable { .. })) if trial.from.is_some() => true,
         Some(End::Failed(_)) => {
             plan.diverges(id) || is_bad || plan.panics > 0.0 || plan.hangs > 0.0
@@ -100,7 +100,7 @@ pub(super) fn check_trial(plan: &StudyPlan, study: &Study, trial: &Trial) -> Res
     Ok(())
 }
 
-/// The state of a trial at the end of an epoch if nothing went wrong before.
+/// A trial's checkpoint after epoch `through` in a fault-free run.
 fn undisturbed(plan: &StudyPlan, study: &Study, trial: &Trial, through: Epoch) -> Option<Digest> {
     let id = trial.id;
     let first = match trial.from {

@@ -1,4 +1,4 @@
-//! A study of a simulated cluster: how large it is, what goes wrong in it, when it is submitted.
+//! A simulated study: its size, its failure rates and its submission time.
 
 use crate::cluster::{PRIORITIES, PRIORITY};
 use crate::ids::{Digest, TrialId};
@@ -9,7 +9,7 @@ use crate::resources::Request;
 use crate::space::{Domain, Scale, Space};
 use crate::spec::{Explore, Order, PolicyKind, Spec};
 
-/// A study that somebody will submit.
+/// A study that a simulated user will submit.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StudyPlan {
     /// Budget of trials.
@@ -22,34 +22,34 @@ pub struct StudyPlan {
     pub order: Order,
     /// The policy.
     pub policy: PolicyKind,
-    /// Trials under way at once.
+    /// The number of concurrent trials.
     pub concurrency: Option<u32>,
-    /// Probability that a try of a unit panics.
+    /// Probability that an attempt panics.
     pub panics: f64,
-    /// Probability that a try of a unit never comes to an end.
+    /// Probability that an attempt hangs.
     pub hangs: f64,
-    /// Whether some trials diverge, always panic, or take the process down that runs them.
+    /// Whether some trials diverge, always panic, or crash their node.
     pub bad_trials: bool,
     /// Milliseconds of a unit of an ordinary trial on an ordinary node.
     pub unit_millis: u64,
-    /// The largest trial is so many times the smallest.
+    /// The cost ratio of the largest trial to the smallest.
     pub spread: u64,
-    /// Studies of one number compute the same states from the same data.
+    /// Studies of the same kind share their data and compute the same checkpoints.
     pub kind: u64,
     /// Its share of the slots.
     pub priority: u32,
     /// When it is submitted, in milliseconds.
     pub at: u64,
-    /// How long a checkpoint takes from node to node, in milliseconds.
+    /// The transfer time of a checkpoint.
     pub checkpoint_millis: u64,
-    /// How long a partition takes, in milliseconds.
+    /// The transfer time of a partition.
     pub partition_millis: u64,
     /// If its trials are processes that hold their slots: what each reserves.
     pub program: Option<Request>,
 }
 
 impl StudyPlan {
-    /// The `at`th study of a scenario.
+    /// A random plan for study number `at` of a scenario.
     pub(super) fn draw(at: u64, random: &mut Random) -> Self {
         let trials = random.from(1..=8) as u32;
         let policies = [
@@ -92,7 +92,7 @@ impl StudyPlan {
         }
     }
 
-    /// Whether this trial's loss stops being a number.
+    /// Whether this trial's loss becomes NaN.
     pub(super) fn diverges(&self, trial: TrialId) -> bool {
         self.bad_trials && trial.0 % 7 == 3
     }
@@ -102,17 +102,17 @@ impl StudyPlan {
         self.bad_trials && trial.0 % 7 == 5
     }
 
-    /// Whether this trial's units take the process down that runs them.
+    /// Whether this trial's units crash the node that runs them.
     pub(super) fn kills_its_node(&self, trial: TrialId) -> bool {
         self.bad_trials && trial.0 % 7 == 6
     }
 
-    /// How many times an ordinary trial this one is.
+    /// This trial's cost relative to an ordinary one.
     pub(super) fn size(&self, trial: TrialId) -> f64 {
         1.0 + f64::from(trial.0 % 5) / 4.0 * (self.spread - 1) as f64
     }
 
-    /// What every trial begins with.
+    /// The initial checkpoint of every trial.
     pub(super) fn untrained(&self) -> Digest {
         self.digest("untrained")
     }
@@ -127,7 +127,7 @@ impl StudyPlan {
         Digest::of(&[name.as_bytes(), &self.kind.to_le_bytes()].concat())
     }
 
-    /// What the study is made of, the `at`th that is submitted.
+    /// The creation record of study number `at`.
     pub(super) fn creation(&self, at: usize) -> Creation {
         let blob = |name: &str| Blob { digest: self.digest(name), rows: 10, bytes: 100 };
         let partitions = (0..self.partitions).map(|p| blob(&format!("partition {p}"))).collect();
@@ -157,5 +157,6 @@ impl StudyPlan {
     }
 }
 
-/// After how long without progress a unit counts as hung: longer than any unit here takes.
+/// The timeout after which a unit without progress counts as hung. It is longer than any simulated
+/// unit.
 const STALL_SECONDS: u32 = 300;

@@ -1,4 +1,5 @@
-//! Blobs on their way to a machine: one source after the other, going on where the last stopped.
+//! Simulated blob transfers. Sources are tried in turn, each resuming where the previous one
+//! stopped.
 
 use super::world::{Happening, World};
 use crate::cluster::StudyId;
@@ -7,36 +8,35 @@ use crate::engine::Try;
 use crate::ids::{Digest, NodeId};
 use crate::unit::Failure;
 
-/// How often each source is asked at most.
+/// The maximum number of attempts per source.
 const ROUNDS_MAX: u32 = 8;
 
-/// A source that gives nothing for so long is left.
+/// A source that sends nothing for this long is abandoned.
 const IDLE_MILLIS_MAX: u64 = 10_000;
 
-/// Who waits for a blob.
+/// What a transfer is for.
 #[derive(Debug, Clone)]
 pub(super) enum Waiting {
-    /// A copy was ordered.
+    /// A copy command.
     Copy,
-    /// A unit starts from it.
+    /// A unit that needs the blob as its input.
     Unit(StudyId, Try),
 }
 
-/// A blob on its way.
+/// A transfer in flight.
 #[derive(Debug, Clone)]
 pub(super) struct Transfer {
     boot: u64,
     sources: Vec<NodeId>,
-    /// How often a source was asked.
+    /// The number of attempts so far, over all sources.
     visits: u32,
-    /// What is still to come, in milliseconds.
     left: u64,
-    /// Who is being asked: machine and life.
+    /// The current source: machine index and incarnation number.
     from: Option<(usize, u64)>,
     waiting: Vec<Waiting>,
 }
 
-/// Why a blob could not be had.
+/// Why a transfer failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Trouble {
     Full,
@@ -44,7 +44,7 @@ enum Trouble {
 }
 
 impl World {
-    /// Gets a blob, unless it is here or on its way.
+    /// Fetches a blob, unless it is already present or in flight.
     pub(super) fn fetch(&mut self, at: usize, blob: Digest, sources: Vec<NodeId>, who: Waiting) {
         if self.machines[at].disk.contains(&blob) {
             return self.fetched(at, who, blob, Ok(false));
@@ -61,7 +61,6 @@ impl World {
         self.visit(at, blob);
     }
 
-    /// Asks the next source.
     fn visit(&mut self, at: usize, blob: Digest) {
         let Some(mut transfer) = self.transfers.remove(&(at, blob)) else { return };
         let rounds = ROUNDS_MAX * transfer.sources.len() as u32;
@@ -72,7 +71,7 @@ impl World {
             transfer.visits += 1;
             source = self.source(at, blob, id);
             if source.is_none() && transfer.visits as usize >= transfer.sources.len() {
-                // Nobody has it: nothing is gained by asking again.
+                // Stop retrying if no source can serve it.
                 let gives = |id: &NodeId| self.source(at, blob, *id).is_some();
                 if !transfer.sources.iter().any(gives) {
                     break;
@@ -95,14 +94,14 @@ impl World {
         self.plan(delay, Happening::Pulled { machine: at, blob });
     }
 
-    /// The machine of this node, if it gives the blob.
+    /// The machine of this node, if it can serve the blob.
     fn source(&self, at: usize, blob: Digest, id: NodeId) -> Option<usize> {
         let machine = self.machines.iter().find(|machine| machine.id == id)?;
         let gives = machine.is_up() && machine.index != at && machine.disk.contains(&blob);
         (gives && self.can_talk(at, machine.index)).then_some(machine.index)
     }
 
-    /// A source has given what was left, or not.
+    /// Ends one attempt: completes the transfer, tries the next source, or fails.
     pub(super) fn pulled(&mut self, at: usize, blob: Digest) {
         let now = self.now;
         let Some(transfer) = self.transfers.get(&(at, blob)) else { return };
@@ -119,7 +118,7 @@ impl World {
             Some(true) if self.machines[at].full_until > now => Err(Trouble::Full),
             Some(true) => Ok(true),
             Some(false) => {
-                // Something has come before it broke off.
+                // Part of the blob arrived before the connection broke.
                 let share = self.random.real();
                 if let Some(transfer) = self.transfers.get_mut(&(at, blob)) {
                     transfer.left = (transfer.left as f64 * share) as u64;
@@ -138,7 +137,8 @@ impl World {
 
     fn fetched(&mut self, at: usize, who: Waiting, blob: Digest, got: Result<bool, Trouble>) {
         let why = || "none of the sources gave it".to_owned();
-        // Also what was there: an order to remove it may still be on its way.
+        // Restamp a blob that was already present, because a release command may still be in
+        // flight.
         let copied = got.map(|moved| {
             let stamp = self.machines[at].disk.insert(blob);
             Copied { stamp, moved: u64::from(moved) }

@@ -1,5 +1,6 @@
-//! Machines and networks that are not alike, and what must hold in spite of them: trials are not
-//! blamed for a broken node, numerics classes are not mixed unasked, and little work is wasted.
+//! Heterogeneous machines and networks, and the properties that must hold despite them: trials are
+//! not blamed for a broken node, numerics classes are mixed only on request, and little work is
+//! wasted.
 
 use super::machine::{CLASS, Job};
 use super::study::StudyPlan;
@@ -14,11 +15,11 @@ use std::collections::BTreeSet;
 
 const OTHER_CLASS: Digest = Digest([8; 32]);
 
-/// What a broken machine says.
+/// The error of a broken machine.
 pub(super) const BROKEN: &str = "no module named tqdm";
 
-/// Without faults, attempts that do not count take at most this share of those that do, and two of
-/// the longest trials more.
+/// Without faults, discarded attempts take at most this fraction of the committed time, plus twice
+/// the longest trial.
 const WASTE_MAX: f64 = 0.5;
 
 /// How a cluster differs from identical machines on a fast network. Slow machines are in
@@ -33,7 +34,7 @@ pub struct Unequal {
     pub mixed_numerics: bool,
     /// Added to every round trip and commit, in milliseconds.
     pub round_trip_millis: u64,
-    /// Transfers take this many times longer again, for want of bandwidth.
+    /// Transfers take `1 + congestion` times as long.
     pub congestion: u64,
     /// A machine that freezes, when, and for how many milliseconds.
     pub freeze: Option<(usize, Moment, u64)>,
@@ -85,7 +86,7 @@ impl World {
         }
     }
 
-    /// Whether nothing goes wrong but for unequal machines.
+    /// Whether the scenario has no faults, apart from heterogeneous machines.
     fn is_calm(&self) -> bool {
         let scenario = &self.scenario;
         let is_sound = |it: &StudyPlan| it.panics == 0.0 && it.hangs == 0.0 && !it.bad_trials;
@@ -94,7 +95,8 @@ impl World {
             && scenario.studies.iter().all(is_sound)
     }
 
-    /// A trial may fail of a broken machine only if faults can have taken all others away.
+    /// A trial may fail because of a broken machine only if faults could have removed all other
+    /// machines.
     pub(super) fn excuses(&self, trial: &Trial) -> bool {
         let is_its = matches!(&trial.end, Some(End::Failed(Failure::Refused(it))) if it == BROKEN);
         let broken = self.scenario.unequal.broken.map(|(machine, _)| machine);

@@ -1,4 +1,4 @@
-//! The people: they submit studies, steer them, and resume those that wait for a person.
+//! Simulated users, who submit, control, resume and remove studies.
 
 use super::scenario::Scenario;
 use super::world::{Happening, World};
@@ -9,27 +9,26 @@ use crate::record::Pause;
 use crate::study::Phase;
 use std::collections::BTreeSet;
 
-/// How often they look.
+/// How often users check their studies.
 const VISIT_MILLIS: u64 = 1000;
 
-/// What became of a planned study.
+/// The submission state of a planned study.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Submission {
-    /// It is submitted then.
+    /// It is due at this time.
     Planned(Moment),
-    /// Its data was brought, and it is submitted a little later.
+    /// Its data is uploaded, and it will be submitted soon.
     Uploaded,
-    /// It is there, or was.
+    /// It has reached the journal.
     Done,
 }
 
-/// The people.
 #[derive(Debug, Clone)]
 pub(super) struct Users {
     submissions: Vec<Submission>,
-    /// Studies that somebody has cancelled.
+    /// The names of the studies that were cancelled.
     pub(super) cancelled: Vec<String>,
-    /// Studies that somebody has paused, and nobody resumed.
+    /// The studies that a user has paused.
     pub(super) paused: BTreeSet<StudyId>,
 }
 
@@ -51,7 +50,7 @@ impl World {
         self.remove_what_is_over();
     }
 
-    /// Submits a study until it is in the journal.
+    /// Advances a study's submission, retrying until it is in the journal.
     fn submit(&mut self, at: usize) {
         let creation = self.creations[at].clone();
         if self.catalog.named(&creation.spec.name).is_some() {
@@ -68,7 +67,7 @@ impl World {
         }
     }
 
-    /// Brings a study's data to where the leader says; false if that could not be done.
+    /// Uploads a study's data to the nodes that the leader chooses. Returns false if that fails.
     fn bring_data(&mut self, at: usize) -> bool {
         let manifest = self.creations[at].manifest.clone();
         let blobs: Vec<_> = manifest.blobs().collect();
@@ -96,7 +95,7 @@ impl World {
 
     fn create(&mut self, at: usize) {
         let creation = self.creations[at].clone();
-        // Where the blobs are now, as a client tells that has just brought them.
+        // Report where the blobs are, like a client that has just uploaded them.
         let digests: Vec<Digest> = creation.manifest.blobs().map(|blob| blob.digest).collect();
         for blob in &digests {
             let well = self.machines.iter().filter(|machine| machine.is_well(self.now));
@@ -121,7 +120,7 @@ impl World {
         self.lead(self.term, ClusterEvent::Created { creation, placement, priority });
     }
 
-    /// Studies that stand still for want of room, or because somebody wanted it, go on.
+    /// Resumes some of the studies that are paused by a user or for lack of space.
     fn resume_what_waits(&mut self) {
         let paused = &self.users.paused;
         let waits = self.catalog.studies().filter(|(id, listed)| match &listed.study.phase {
@@ -137,7 +136,7 @@ impl World {
         }
     }
 
-    /// Some studies are removed when they are over and others are not.
+    /// Removes ended studies at random.
     fn remove_what_is_over(&mut self) {
         if self.quiet.is_some() {
             return;
@@ -154,12 +153,12 @@ impl World {
         }
     }
 
-    /// Tells the leader what somebody wants of a study.
+    /// Sends a user's request for a study to the leader.
     pub(super) fn steer(&mut self, study: StudyId, event: Event) {
         self.lead(self.term, ClusterEvent::Study { study, event });
     }
 
-    /// One of the studies that have not ended.
+    /// A random study that has not ended.
     pub(super) fn some_study(&mut self) -> Option<StudyId> {
         let open = self.catalog.studies();
         let open = open.filter(|(_, listed)| !matches!(listed.study.phase, Phase::Ended(_)));

@@ -1,4 +1,4 @@
-//! The simulated world: an agenda of happenings in virtual time, and everything they happen to.
+//! The discrete-event simulator: an event queue in virtual time, and all simulated state.
 
 use super::faults::Fault;
 use super::leader::Leading;
@@ -14,44 +14,44 @@ use crate::record::{Creation, Entry};
 use crate::spec::Scheduling;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A history that takes more steps than this has lost its way.
+/// A simulation that takes more steps than this is considered stuck.
 const STEPS_MAX: u64 = 3_000_000;
 
-/// How long everything must be quiet before the end is judged.
+/// How long the simulation continues after the last study has ended, before the final checks.
 const QUIET_MILLIS: u64 = 300_000;
 
-/// Something that will happen.
+/// A scheduled event.
 #[derive(Debug, Clone)]
 pub(super) enum Happening {
-    /// A letter arrives, if its session still lives.
+    /// A message arrives, if its session is still open.
     Delivered { from: Life, to: Life, session: u64, letter: Box<Letter> },
     /// The next batch of a leader's records becomes durable.
     Committed(Term),
-    /// A leader hears that its records are durable.
+    /// A leader learns that its records are durable.
     Durable(Term, Ticket),
-    /// It is this moment, at which a leader wanted to be woken.
+    /// A leader's wake-up for this deadline.
     Woken(Term, Moment),
-    /// A leader hears that a process is gone.
+    /// The leaders learn that a process has exited.
     Gone(Life),
-    /// A node tells what runs.
+    /// A node's heartbeat tick.
     Beaten { machine: usize, boot: u64 },
-    /// A node hears of something that took a while.
+    /// A delayed event for a node.
     Told { machine: usize, boot: u64, event: Box<NodeEvent> },
-    /// A trainer comes to the end of a unit.
+    /// A trainer finishes a unit.
     Computed { machine: usize, boot: u64, slot: SlotId, number: u64 },
-    /// What was left of a blob has come, or not.
+    /// A transfer attempt ends.
     Pulled { machine: usize, blob: Digest },
     /// A process starts.
     Booted(usize),
-    /// A frozen machine may go on.
+    /// A frozen machine may resume.
     Thawed { machine: usize },
-    /// A session is lost; there is no other until then.
+    /// A session is lost, and cannot be reopened before `until`.
     SessionLost { a: usize, b: usize, until: Moment },
-    /// The voters look who leads.
+    /// The voters check for a leader.
     Voted,
-    /// Users look after their studies.
+    /// Users check their studies.
     Visited,
-    /// A fault strikes.
+    /// A fault is injected.
     Struck(Fault),
 }
 
@@ -65,39 +65,38 @@ pub(super) struct World {
     pub(super) machines: Vec<Machine>,
     pub(super) links: BTreeMap<(usize, usize), Link>,
     pub(super) transfers: BTreeMap<(usize, Digest), Transfer>,
-    /// How long a blob takes from node to node.
+    /// The transfer time of each blob.
     pub(super) transfer_millis: BTreeMap<Digest, u64>,
-    /// Units that trainers have begun.
+    /// The number of units started.
     pub(super) jobs: u64,
-    /// Nodes that have begun with an empty disk.
+    /// The number of nodes that restarted with an empty disk.
     pub(super) newborn: u64,
-    /// Leaders that have not heard yet that they are deposed, and the newest.
+    /// The current leader, and deposed leaders that have not stepped down yet.
     pub(super) leaders: BTreeMap<Term, Leading>,
     pub(super) term: Term,
-    /// Since when nobody can lead.
+    /// Since when there has been no working leader.
     pub(super) leaderless: Option<Moment>,
-    /// Who votes.
     pub(super) voters: BTreeSet<NodeId>,
-    /// Who follows the journal without a vote, and when it will have caught up.
+    /// The learners, and when each will have caught up.
     pub(super) learners: BTreeMap<NodeId, Moment>,
-    /// What is durable.
+    /// The durable state.
     pub(super) catalog: Catalog,
     pub(super) journals: BTreeMap<StudyId, Vec<Entry>>,
     pub(super) committed_at: Moment,
     pub(super) creations: Vec<Creation>,
     pub(super) users: super::users::Users,
-    /// States of which a copy was damaged, or the last one lost with its disk.
+    /// Checkpoints of which a copy was corrupted, or the last copy was lost with its disk.
     pub(super) damaged: BTreeSet<Digest>,
-    /// Studies that have been on one node.
+    /// Studies that were at some time placed on a single node.
     pub(super) lonely: BTreeSet<StudyId>,
-    /// Blobs of which a copy was damaged or lost with its disk.
+    /// Blobs of which any copy was corrupted or lost with its disk.
     pub(super) hurt: BTreeSet<Digest>,
     pub(super) outcome: Outcome,
-    /// Since when nothing is left to do.
+    /// Since when all studies have been over.
     pub(super) quiet: Option<Moment>,
     pub(super) broken: Option<String>,
     lines: Option<Vec<String>>,
-    /// Results that the trace has told of.
+    /// The results that are already in the trace.
     told: BTreeSet<(Term, StudyId, Fence, SlotId)>,
 }
 
@@ -204,28 +203,28 @@ impl World {
         Failed { seed: self.seed, step: self.outcome.steps, millis: self.now.0, what }
     }
 
-    /// A promise is broken. The first one counts.
+    /// Records an invariant violation. Only the first is kept.
     pub(super) fn accuse(&mut self, what: impl FnOnce() -> String) {
         if self.broken.is_none() {
             self.broken = Some(what());
         }
     }
 
-    /// Notes something for the trace.
+    /// Adds a line to the trace, if tracing is on.
     pub(super) fn note(&mut self, line: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
             lines.push(line());
         }
     }
 
-    /// Puts a happening on the agenda, `delay` milliseconds from now.
+    /// Schedules an event `delay` milliseconds from now.
     pub(super) fn plan(&mut self, delay: u64, happening: Happening) {
         self.planned += 1;
         self.agenda.insert((Moment(self.now.0 + delay), self.planned), happening);
     }
 
     fn happen(&mut self, happening: Happening) {
-        // What happens to a frozen machine happens when it thaws, in order.
+        // Events for a frozen machine are deferred until it resumes, in order.
         let place = self.place_of(&happening);
         if let Some(until) = place.and_then(|at| self.thaws_at(at)) {
             return self.plan(until.millis_since(self.now), happening);
@@ -255,8 +254,7 @@ impl World {
         }
     }
 
-    /// Whether a happening is worth a line of the trace: signs of life are not, nor is a result
-    /// that was told before.
+    /// Whether an event belongs in the trace. Heartbeats and repeated results do not.
     fn is_telling(&mut self, happening: &Happening) -> bool {
         let Happening::Delivered { letter, .. } = happening else {
             use Happening::{Booted, Computed, Gone, SessionLost, Struck, Thawed};
@@ -282,7 +280,7 @@ impl World {
         }
     }
 
-    /// The machine that a happening needs awake.
+    /// The machine that must not be frozen for an event to be processed.
     fn place_of(&self, happening: &Happening) -> Option<usize> {
         match happening {
             Happening::Delivered { to, .. } => self.place(to),
@@ -307,7 +305,7 @@ impl World {
         self.creations.get(self.place_of_study(study)?)
     }
 
-    /// Studies are numbered in the order of their creation, which may be another than planned.
+    /// The index of a study's plan. Study ids follow the order of creation, which may differ.
     fn place_of_study(&self, study: StudyId) -> Option<usize> {
         let name = &self.catalog.study(study)?.study.creation.spec.name;
         self.creations.iter().position(|creation| creation.spec.name == *name)

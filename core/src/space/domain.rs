@@ -1,26 +1,26 @@
-//! The values that one parameter may take, and how they lie on the unit interval: samplers see
-//! numbers from 0 to 1 and nothing else.
+//! The values that one parameter may take, and their mapping to the unit interval. Samplers see
+//! only numbers from 0 to 1.
 
 use crate::value::Value;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Values of one choice: they are compared with each other.
+/// The most values in one choice: checking for duplicates is quadratic.
 pub const CHOICES_MAX: u64 = 4096;
-/// Points of one parameter in a grid.
+/// The most grid points of one parameter.
 pub const POINTS_MAX: u64 = 1 << 16;
 
 /// The values one parameter may take.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub enum Domain {
-    /// One of these values, none of which is nearer to one than to another.
+    /// A categorical: one of these unordered values.
     #[n(0)]
     Choice(#[n(0)] Vec<Value>),
-    /// One of these values, from the least to the greatest.
+    /// An ordinal: one of these values, in ascending order.
     #[n(1)]
     Ordered(#[n(0)] Vec<Value>),
-    /// Whole numbers from `low` to `high`, both included.
+    /// Integers from `low` to `high`, inclusive.
     #[n(2)]
     Int {
         /// Smallest value.
@@ -60,7 +60,7 @@ pub enum Scale {
     /// Evenly.
     #[n(0)]
     Linear,
-    /// So that their logarithms are spread evenly.
+    /// Log-uniformly.
     #[n(1)]
     Log,
     /// Only `low`, `low` + step, `low` + 2 steps, and so on.
@@ -88,10 +88,10 @@ pub enum DomainError {
     /// A logarithmic range that reaches zero or below.
     #[error("has a log scale and low {0}, expected a low above 0")]
     LogOfZero(Value),
-    /// A step that leads nowhere, or out of the range at once.
+    /// A step that is not positive, or larger than the range.
     #[error("has step {0}, expected a step above 0 and no larger than the range")]
     Step(Value),
-    /// Whole numbers with a step between them that is none.
+    /// An integer range with a fractional step.
     #[error("has step {0} in an integer range, expected an integer")]
     BrokenStep(Value),
     /// A bound that is not finite.
@@ -108,13 +108,13 @@ pub enum DomainError {
     TooMany {
         /// How many there are.
         found: u64,
-        /// How many there may be.
+        /// The limit.
         most: u64,
     },
 }
 
 impl Domain {
-    /// One of several values. Numbers from the least to the greatest are ordered, all else is not.
+    /// A list of values: ordinal if they are ascending numbers, else categorical.
     pub fn of(values: Vec<Value>) -> Self {
         let numbers: Option<Vec<f64>> = values.iter().map(Value::as_f64).collect();
         match numbers.filter(|it| it.len() > 1 && it.is_sorted_by(|a, b| a < b)) {
@@ -126,14 +126,14 @@ impl Domain {
     /// Checks the bounds.
     ///
     /// # Errors
-    /// Says what is wrong; the caller adds the parameter's name.
+    /// What is wrong; the caller adds the parameter's name.
     pub fn check(&self) -> Result<(), DomainError> {
         match self {
             Domain::Choice(values) | Domain::Ordered(values) => {
                 if values.is_empty() {
                     return Err(DomainError::Empty);
                 }
-                // Before they are compared with each other.
+                // Before the quadratic check for duplicates.
                 at_most(values.len() as u64, CHOICES_MAX)?;
                 for (at, value) in values.iter().enumerate() {
                     if values[..at].contains(value) {
@@ -159,8 +159,7 @@ impl Domain {
         }
     }
 
-    /// Checks the bounds, and that a grid can be made of the domain: who asks for one of its points
-    /// takes all of them into memory.
+    /// Checks the bounds, and that the domain has a grid that is small enough to build in memory.
     ///
     /// # Errors
     /// As [`Domain::check`].
@@ -169,7 +168,7 @@ impl Domain {
         at_most(self.grid_len().ok_or(DomainError::NeedsPoints)?, POINTS_MAX)
     }
 
-    /// The value at `unit`, from 0 to 1: uniform numbers in give values of this domain's law out.
+    /// The value at `unit`, from 0 to 1: the inverse CDF of this domain's distribution.
     pub fn at(&self, unit: f64) -> Value {
         let unit = unit.clamp(0.0, 1.0);
         match self {
@@ -198,8 +197,8 @@ impl Domain {
         }
     }
 
-    /// Where `value` lies from 0 to 1: [`Domain::at`] leads back to it. Values that are one of
-    /// several lie in the middle of their part. `None` if the domain does not have the value.
+    /// The inverse of [`Domain::at`]. Discrete values map to the centre of their cell. `None` if
+    /// the domain does not contain the value.
     pub fn unit_of(&self, value: &Value) -> Option<f64> {
         match self {
             Domain::Choice(values) | Domain::Ordered(values) => {
@@ -226,7 +225,7 @@ impl Domain {
         }
     }
 
-    /// How many values there are; `None` if they are endless.
+    /// The number of values; `None` if the domain is continuous.
     pub fn values_len(&self) -> Option<u64> {
         match self {
             Domain::Choice(values) | Domain::Ordered(values) => Some(values.len() as u64),
@@ -241,7 +240,7 @@ impl Domain {
         }
     }
 
-    /// Whether a value may lie between two others.
+    /// Whether its values have an order.
     pub fn is_ordered(&self) -> bool {
         !matches!(self, Domain::Choice(_))
     }
@@ -340,14 +339,13 @@ fn index(unit: f64, len: u64) -> u64 {
     ((unit * len as f64) as u64).min(len - 1)
 }
 
-/// How many numbers there are from `low` to `high` with a step between two. What a rounding error
-/// leaves out at the end is counted.
+/// The number of values from `low` to `high` at this step, tolerating a rounding error at the end.
 fn steps(low: f64, high: f64, step: f64) -> u64 {
     (((high - low) / step + 1e-9) as u64).saturating_add(1)
 }
 
 fn step_to(low: f64, high: f64, step: f64, place: u64) -> f64 {
-    // As people write it: 0.1 + 2 × 0.1 is 0.3.
+    // Rounded to decimal digits, so that 0.1 + 2 × 0.1 is 0.3.
     let exact = low + place as f64 * step;
     let digits = 1e12 / libm::exp10(libm::floor(libm::log10(high.abs().max(low.abs()).max(step))));
     let rounded = libm::round(exact * digits) / digits;
@@ -360,7 +358,7 @@ fn step_place(low: f64, high: f64, step: f64, number: f64) -> Option<f64> {
     is_step.then(|| ((place + 0.5) / steps(low, high, step) as f64).min(1.0))
 }
 
-/// `libm` rather than the system's mathematics: the same bits on every machine.
+/// Uses `libm` rather than the platform's math library, for the same bits on every machine.
 fn log_between(low: f64, high: f64, unit: f64) -> f64 {
     let (low, high) = (libm::log(low), libm::log(high));
     libm::exp(low + unit * (high - low))

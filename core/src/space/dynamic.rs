@@ -1,12 +1,12 @@
 //! Search spaces that the objective defines as it runs. The space is inferred from what trials have
-//! asked for, and a proposal is only a wish: the objective's own range has the last word.
+//! asked for, and a proposal is only a hint: the objective's own range takes precedence.
 
 use super::{Condition, Domain, Scale, Space};
 use crate::program::Suggestion;
 use crate::value::{Config, Value};
 use std::collections::BTreeMap;
 
-/// A parameter with more values than this is not taken for a branch.
+/// A parameter with more values than this is not treated as a parent of conditions.
 const BRANCHES_MAX: u64 = 32;
 
 impl Space {

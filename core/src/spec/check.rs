@@ -1,6 +1,7 @@
-//! Whether a study can be run at all, whoever describes it. Study files are checked before, with
-//! lines and hints; this is for descriptions that come over a network. What passes here may fail
-//! its trials, but neither stops a leader nor takes more memory than a large study does.
+//! Validates a study's specification, whatever its source. Study files are checked earlier, with
+//! line numbers and hints; this guards against specifications that arrive over the network. One
+//! that passes may still fail its trials, but cannot crash a leader or use more memory than a large
+//! study.
 
 use super::{Budget, Inputs, PolicyKind, SamplerKind, Search, Spec};
 use crate::policy::Halving;
@@ -10,15 +11,15 @@ use crate::space::{DomainError, POINTS_MAX, Space};
 use std::ops::RangeInclusive;
 use thiserror::Error;
 
-/// How long the name of a study may be, in letters.
+/// The maximum length of a study's name, in characters.
 pub const NAME_MAX: usize = 64;
 /// Epochs of a trial: rungs at powers of `eta` stay far from overflow.
 pub const EPOCHS: RangeInclusive<u32> = 1..=1_000_000;
-/// How long a unit may stand still, in seconds.
+/// The stall timeout, in seconds.
 pub(super) const STALL_SECONDS: RangeInclusive<u32> = 1..=86_400;
 /// Partitions of a study.
 pub const PARTITIONS: RangeInclusive<u32> = 1..=65_536;
-/// Trials under way at once.
+/// Concurrently active trials.
 pub const CONCURRENCY: RangeInclusive<u32> = 1..=65_536;
 /// Points of a whole grid.
 pub const GRID_MAX: u64 = 1 << 32;
@@ -28,7 +29,7 @@ pub const ETA: RangeInclusive<u32> = 2..=16;
 pub const COHORT: RangeInclusive<u32> = 2..=100_000;
 /// Members of a population.
 pub const POPULATION: RangeInclusive<u32> = 2..=10_000;
-/// The newest trials that a proposal does not rest on.
+/// The lag: how many of the newest trials a proposal ignores.
 pub const LAGS: RangeInclusive<u32> = 0..=1_000_000;
 /// Searched parameters.
 pub(super) const PARAMETERS_MAX: u64 = 4096;
@@ -40,38 +41,37 @@ pub const MIN_TRIALS: RangeInclusive<u32> = 1..=1_000_000;
 /// Why a study cannot be run.
 #[derive(Debug, Clone, PartialEq, Error)]
 pub enum SpecError {
-    /// The name cannot stand in a path or a folder's name.
+    /// The name is not safe to use in a path.
     #[error("the name {0:?}: expected at most {NAME_MAX} letters, digits, - and _")]
     Name(String),
-    /// A number is not one that a study can have.
+    /// A number is out of range.
     #[error("{what} = {found}: expected {} to {}", .expected.start(), .expected.end())]
     Number {
-        /// Which.
+        /// The setting's name.
         what: &'static str,
-        /// What it is.
+        /// Its value.
         found: u64,
-        /// What it may be.
+        /// The allowed range.
         expected: RangeInclusive<u32>,
     },
-    /// A parameter cannot be searched.
+    /// A parameter's domain is invalid.
     #[error("parameter {name:?} {error}")]
     Domain {
         /// Its name.
         name: String,
-        /// Why not.
         error: DomainError,
     },
     /// The space is too large for its sampler.
     #[error("the space has {found} {what}, expected at most {expected}")]
     Space {
-        /// Of what there are too many.
+        /// What is counted.
         what: &'static str,
         /// How many there are.
         found: u64,
-        /// How many there may be.
+        /// The limit.
         expected: u64,
     },
-    /// A parameter depends on itself or on nothing.
+    /// A parameter's conditions are cyclic, or refer to an unknown parameter.
     #[error(
         "the conditions of parameter {name:?} are cyclic, or refer to a parameter that is not \
          searched"
@@ -80,25 +80,25 @@ pub enum SpecError {
         /// Its name.
         name: String,
     },
-    /// Its members would wait for each other.
+    /// A population cannot use this sampler: its members would wait for each other.
     #[error(
         "a population cannot start from a grid or a model-based sampler, expected random or sobol"
     )]
     Population,
-    /// A result from before the study does not say as much as one of the study.
+    /// A warm-start result does not have one value for each objective.
     #[error(
         "a warm-start result has the wrong number of values, expected {0}, one for each objective"
     )]
     Known(usize),
-    /// Nothing reaches it.
+    /// The target is not finite.
     #[error("the target is not a number")]
     Target,
-    /// Nothing says how many trials there are.
+    /// The number of trials is not set.
     #[error("the number of trials is missing; only a grid search can omit it")]
     NoTrials,
 }
 
-/// Whether a study may have this name: it stands in paths, addresses and lines of a log.
+/// Whether this is a valid study name. Names appear in paths, URLs and log lines.
 #[must_use]
 pub fn is_name(name: &str) -> bool {
     let usable = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
@@ -219,7 +219,7 @@ fn check_space(space: &Space, sampler: SamplerKind) -> Result<(), SpecError> {
         SamplerKind::Grid if space.conditions.is_empty() && space.constraints.is_empty() => {
             ("points", space.grid_len().unwrap_or(0), GRID_MAX)
         }
-        // All of them are looked at.
+        // All of them are enumerated.
         SamplerKind::Grid => ("points with conditions", space.grid_len().unwrap_or(0), POINTS_MAX),
         SamplerKind::Sobol => ("parameters for a Sobol sequence", found, MAX_DIMENSIONS as u64),
         _ => ("parameters", found, PARAMETERS_MAX),

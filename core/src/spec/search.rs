@@ -13,29 +13,28 @@ pub struct Search {
     /// The searched parameters.
     #[n(0)]
     pub space: Space,
-    /// Who proposes configurations.
     #[n(1)]
     pub sampler: SamplerKind,
-    /// Who stops trials early.
+    /// The pruning policy.
     #[n(2)]
     pub policy: PolicyKind,
-    /// Trials that have not improved for so many epochs end.
+    /// Early stopping: a trial ends after this many epochs without improvement.
     #[n(3)]
     pub patience: Option<u32>,
-    /// How many trials are under way at once; `None` for twice the number of slots.
+    /// How many trials are active at once; `None` for twice the number of slots.
     #[n(4)]
     pub concurrency: Option<u32>,
-    /// What decisions rest on.
+    /// Which results decisions depend on.
     #[n(5)]
     pub inputs: Inputs,
-    /// Searched parameters that shape the state of a model: who goes on from another trial's state
-    /// keeps them.
+    /// The searched parameters that determine a checkpoint's shape. PBT successors keep their
+    /// donor's values.
     #[n(6)]
     pub shaping: BTreeSet<String>,
-    /// Configurations to try before the sampler proposes any. What they lack is drawn.
+    /// Configurations to try before the sampler proposes any. Missing values are drawn at random.
     #[n(7)]
     pub first: Vec<Config>,
-    /// Results of earlier studies.
+    /// Results of earlier studies, for a warm start.
     #[n(8)]
     pub known: Vec<Known>,
     /// `None` for samplers that are not adaptive, and for studies that predate it.
@@ -49,7 +48,7 @@ pub struct Search {
 }
 
 impl Search {
-    /// A random search that stops nothing.
+    /// A random search without pruning.
     pub fn new(space: Space) -> Self {
         Self {
             space,
@@ -67,7 +66,7 @@ impl Search {
     }
 }
 
-/// The lag of a search that is built without a study file, and the least default with halving.
+/// The lag of a search that is built without a study file, and the minimum default with halving.
 pub const LAG: u32 = 8;
 
 /// The samplers.
@@ -79,33 +78,33 @@ pub enum SamplerKind {
     /// Independent uniform draws.
     #[n(1)]
     Random,
-    /// A scrambled Sobol sequence: draws that avoid each other.
+    /// A scrambled Sobol sequence: quasi-random points that cover the space evenly.
     #[n(2)]
     Sobol,
-    /// Tree-structured Parzen estimators: draws where good trials are frequent among all.
+    /// The tree-structured Parzen estimator.
     #[n(3)]
     Tpe,
-    /// A Gaussian process: where improvement is expected most.
+    /// Bayesian optimisation with a Gaussian process and the LogEI acquisition function.
     #[n(4)]
     Gp,
-    /// Covariance matrix adaptation: draws from a normal distribution that moves and turns.
+    /// The covariance matrix adaptation evolution strategy.
     #[n(5)]
     CmaEs,
-    /// A genetic algorithm that keeps what no other trial beats in all objectives.
+    /// The multi-objective genetic algorithm NSGA-II.
     #[n(6)]
     Nsga2,
 }
 
-/// A Gaussian process looks at each trial once for each other one: it is for few trials.
+/// The most trials for which the GP is the default: its cost grows with the square of their number.
 const GP_TRIALS_MAX: u32 = 200;
-/// In more dimensions it has little to say.
+/// The most parameters for which the GP is the default.
 const GP_PARAMETERS_MAX: usize = 20;
 
 impl SamplerKind {
-    /// The sampler for a study that names none: for a population, whose members do not wait for each
-    /// other, a Sobol sequence; the grid if it has no more points than there are trials; else a Gaussian
-    /// process for up to 200 trials over up to 20 parameters without conditions, if no policy compares
-    /// them at rungs, and Parzen estimators for all others.
+    /// The default sampler. For a population, whose members do not wait for each other, it is
+    /// Sobol. Otherwise it is the grid if that has no more points than there are trials; else the
+    /// GP for up to 200 trials and 20 unconditional parameters, if no policy prunes at rungs; else
+    /// TPE.
     pub fn fit_for(space: &Space, policy: PolicyKind, trials: u32) -> Self {
         let all = space.domains.values().try_fold(1u64, |product, domain| {
             let values = domain.values_len().filter(|len| Some(*len) == domain.grid_len());
@@ -132,32 +131,32 @@ impl SamplerKind {
         }
     }
 
-    /// Whether its proposals follow from results.
+    /// Whether it is adaptive: its proposals depend on results.
     pub fn learns(self) -> bool {
         !matches!(self, SamplerKind::Grid | SamplerKind::Random | SamplerKind::Sobol)
     }
 }
 
-/// What decisions rest on.
+/// Which results the sampler's and policy's decisions depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Inputs {
-    /// On results that are named before they exist, so that timing decides nothing: a proposal rests
-    /// on those of all trials that were proposed more than `lag` before it.
+    /// Deterministic: a set that is fixed in advance, so that timing has no effect. A proposal uses
+    /// the results of all trials that were proposed more than `lag` before it.
     #[n(0)]
     Named {
         /// How many of the newest trials are left out.
         #[n(0)]
         lag: u32,
     },
-    /// On whatever has arrived.
+    /// Asynchronous: all results that have arrived.
     #[n(1)]
     Arrived,
 }
 
-/// A result that is known before the study begins.
+/// A warm-start result from before the study.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
 pub struct Known {
-    /// The configuration, as far as it has parameters of the space.
+    /// The configuration, restricted to the parameters of the space.
     #[n(0)]
     pub config: Config,
     /// One value for each objective, as the metrics give it.
@@ -181,8 +180,7 @@ pub enum PolicyKind {
         #[n(1)]
         min_trials: u32,
     },
-    /// Successive halving of cohorts: consecutive trials are compared with each other, and with
-    /// nobody else.
+    /// Successive halving in cohorts: consecutive trials are compared only with each other.
     #[n(2)]
     Halving {
         /// The first rung, in epochs.
@@ -191,24 +189,24 @@ pub enum PolicyKind {
         /// One in `eta` trials passes a rung; rungs are at `min_epochs · eta^k`.
         #[n(1)]
         eta: u32,
-        /// So many trials are compared with each other.
+        /// The number of trials that are compared with each other.
         #[n(2)]
         cohort: u32,
     },
-    /// Halving of cohorts that begin to compare at different epochs, in turn.
+    /// Successive halving that cycles through brackets with different first rungs.
     #[n(3)]
     Hyperband {
-        /// The first rung of the cohorts that compare earliest, in epochs.
+        /// The first rung of the most aggressive bracket, in epochs.
         #[n(0)]
         min_epochs: u32,
         /// One in `eta` trials passes a rung.
         #[n(1)]
         eta: u32,
-        /// The epochs of a whole trial when the study was made.
+        /// The epochs of a full trial when the study was created.
         #[n(2)]
         epochs: u32,
     },
-    /// Asynchronous successive halving, stopping form: rests on what has arrived.
+    /// Asynchronous successive halving, stopping form: uses the results that have arrived.
     #[n(4)]
     Asha {
         /// The first rung, in epochs.
@@ -218,8 +216,8 @@ pub enum PolicyKind {
         #[n(1)]
         eta: u32,
     },
-    /// Population based training: every few epochs the worst trials end, and new ones go on from the
-    /// states of the best with changed settings.
+    /// Population based training: every few epochs the worst trials end, and new ones start from
+    /// the checkpoints of the best, with changed hyperparameters.
     #[n(5)]
     Population {
         /// How many trials train at a time.
@@ -228,19 +226,19 @@ pub enum PolicyKind {
         /// Epochs between two comparisons.
         #[n(1)]
         interval: u32,
-        /// How new settings are found.
+        /// How new hyperparameters are chosen.
         #[n(2)]
         explore: Explore,
     },
 }
 
-/// How a trial that goes on from another one's state finds its settings.
+/// How a successor in a population gets its hyperparameters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Explore {
-    /// By chance: somewhat more, somewhat less, or drawn anew.
+    /// PBT: randomly perturbed or resampled.
     #[n(0)]
     Perturb,
-    /// Where a Gaussian process of all progress so far expects the most.
+    /// PB2: chosen by a Gaussian process bandit of the improvements so far.
     #[n(1)]
     Bandit,
 }

@@ -14,10 +14,10 @@ use thiserror::Error;
 /// A record that cannot follow the records before it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Contradiction {
-    /// The journal does not begin with the study's creation, or has a second one.
+    /// The journal does not start with the study's creation, or has a second one.
     #[error("a journal must start with a StudyCreated record and contain no other")]
     Creation,
-    /// Terms must rise.
+    /// Terms must increase.
     #[error("{found} started after {current}")]
     Term {
         /// The term in force.
@@ -39,12 +39,12 @@ pub enum Contradiction {
     /// The record does not fit the trial's progress.
     #[error("{what} is invalid: {why}")]
     Progress {
-        /// The record, in words.
+        /// A description of the record.
         what: String,
         /// What is wrong.
         why: String,
     },
-    /// The study is over.
+    /// The study has ended.
     #[error("the study has ended")]
     Ended,
 }
@@ -75,7 +75,7 @@ impl Study {
     }
 
     fn note_loss(&mut self, at: Moment, node: NodeId, trial: TrialId) {
-        // This loss is counted already.
+        // `failures` already includes this loss.
         let suspect = self.trial(trial).is_some_and(|trial| trial.failures() > 2);
         if self.losses.len() >= LOSSES_MAX {
             self.losses.pop_front();
@@ -182,8 +182,7 @@ impl Study {
         pinned.for_each(|trial| trial.unpin(through));
     }
 
-    /// A study that has ended goes on if the budget leaves it something to do, and so do its trials
-    /// that have come to the end of theirs.
+    /// Reopens the trials that the new budget extends, and an ended study if there is work left.
     fn change_budget(&mut self, budget: Budget) {
         let (search, trials) = (&self.creation.spec.search, self.trials.len());
         if trials > 0 && search.known.len() + trials > search.design() {

@@ -1,5 +1,5 @@
 //! Which nodes fail this study where others succeed. Derived from the journal, so that every leader
-//! and every reader comes to the same verdict.
+//! and reader reaches the same verdict.
 
 use crate::ids::{Epoch, NodeId, TrialId};
 use crate::unit::{Failure, Step, Unit};
@@ -23,7 +23,7 @@ struct NodeError {
     confirmed: bool,
 }
 
-/// The record of each node in one study.
+/// The successes and errors of each node in one study.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Health {
     /// The latest epoch that each node has trained, and validated. Code may fail only late.
@@ -50,7 +50,7 @@ impl Health {
         self.is_broken(node) || trials.len() >= UNCONFIRMED_MIN
     }
 
-    /// Whether other nodes have shown that its errors are its own.
+    /// Whether successes on other nodes have confirmed that its errors are its own fault.
     pub(crate) fn is_broken(&self, node: NodeId) -> bool {
         let errors = self.errors.get(&node).into_iter().flatten();
         let mut confirmed = errors.filter(|error| error.confirmed);

@@ -1,4 +1,5 @@
-//! What follows from a trial's results and its end: the leader, the top trials, retries, warnings.
+//! What follows from a trial's results and its end: the best trial, the top trials, retries,
+//! warnings.
 
 use super::{Contradiction, Phase, Study};
 use crate::ids::{Digest, Epoch, TrialId};
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 /// Further distinct warnings are only in the trials' logs.
 const WARNINGS_MAX: usize = 16;
 
-/// A study gives up after this many trials that all fail alike.
+/// A study gives up after this many trials that all fail with the same error.
 const ALIKE_MIN: usize = 8;
 
 impl Study {
@@ -151,8 +152,8 @@ impl Study {
         }
     }
 
-    /// A dynamic study's own space grows with what is asked for. That is for its readers: it depends on
-    /// timing, so no proposal uses it.
+    /// Widens a dynamic study's space with what the trial has asked for. This is only for display:
+    /// it depends on timing, so no proposal uses it.
     pub(super) fn annotate(&mut self, unit: Unit, annotations: Option<&Annotations>) {
         let Some(annotations) = annotations else { return };
         self.trials[unit.trial.0 as usize].annotate(annotations, unit.epoch);

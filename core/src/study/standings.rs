@@ -1,18 +1,18 @@
-//! What all trials came to at an epoch, in order: a policy compares each trial with all others, and
-//! there may be a hundred thousand.
+//! The sorted results of all trials at an epoch. They are kept sorted because a policy compares
+//! each trial with all others, of which there may be a hundred thousand.
 
 use crate::spec::Direction;
 
-/// What one trial came to at an epoch that it has validated.
+/// One trial's result at an epoch that it has validated.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Standing {
-    /// The objective there.
+    /// The objective at that epoch.
     pub objective: f64,
-    /// The mean of the objective over the epochs up to there.
+    /// The running mean of the objective up to that epoch.
     pub mean: f64,
 }
 
-/// The same of all trials that have validated the epoch, each in an order of its own.
+/// The results of all trials that have validated the epoch; each list is sorted separately.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Standings {
     /// Their objectives, best first.
@@ -22,14 +22,14 @@ pub struct Standings {
 }
 
 impl Standings {
-    /// A trial has validated the epoch.
+    /// Adds a trial's result.
     pub(super) fn add(&mut self, of: Standing, direction: Direction) {
         for (values, value) in [(&mut self.objectives, of.objective), (&mut self.means, of.mean)] {
             values.insert(place_of(value, values, direction), value);
         }
     }
 
-    /// A trial that had validated the epoch is rolled back.
+    /// Removes the result of a trial that is rolled back.
     pub(super) fn remove(&mut self, of: Standing, direction: Direction) {
         for (values, value) in [(&mut self.objectives, of.objective), (&mut self.means, of.mean)] {
             values.remove(place_of(value, values, direction));
@@ -37,7 +37,7 @@ impl Standings {
     }
 }
 
-/// The first place of `value` among `values`, whether it is there or not.
+/// The first index at which `value` is, or would be inserted, in the sorted `values`.
 pub(crate) fn place_of(value: f64, values: &[f64], direction: Direction) -> usize {
     values.partition_point(|other| direction.compare(*other, value).is_lt())
 }

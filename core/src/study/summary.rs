@@ -1,5 +1,5 @@
-//! What the results of all trials say together: which trials no other one beats, and which parameters
-//! matter. For those who read a study; nothing is decided by it.
+//! Summaries of a study's results: progress, the Pareto front and parameter importance. For reports
+//! only; no decision depends on them.
 
 use super::Study;
 use crate::search::importance::importance;
@@ -7,11 +7,12 @@ use crate::search::pareto::fronts;
 use crate::trial::{Best, Trial};
 use std::collections::BTreeMap;
 
-/// Into how many points the way to the best result is put.
+/// The most points in the best-so-far curve.
 const CURVE_POINTS: usize = 40;
 
 impl Study {
-    /// How much of it is done, in units: done and expected. Trials that ended early count whole.
+    /// The study's progress in units: done, and expected in total. Trials that ended early count as
+    /// fully done.
     pub fn extent(&self) -> (f64, f64) {
         let units = f64::from(self.partitions()) + 1.0;
         let ended = self.trials.iter().filter(|trial| trial.end.is_some());
@@ -27,8 +28,8 @@ impl Study {
         (done.sum(), whole * trials as f64)
     }
 
-    /// So many trials, in the order of their numbers, and the best objective of these, in at most 40
-    /// points; nothing before the first result.
+    /// The best-so-far curve: pairs of a trial count and the best objective among those first
+    /// trials. At most 40 points, none before the first result.
     pub fn best_so_far(&self) -> Vec<(u32, f64)> {
         let direction = self.creation.spec.objective.direction;
         let mut best: Option<Best> = None;
@@ -44,8 +45,8 @@ impl Study {
         (0..points).map(|at| all[at * last / points.saturating_sub(1).max(1)]).collect()
     }
 
-    /// The trials that no other trial beats in all objectives, best first by the first objective. Each
-    /// trial counts as what it was at its best epoch.
+    /// The Pareto front, best first by the primary objective. Each trial counts with its best
+    /// epoch.
     pub fn front(&self) -> Vec<&Trial> {
         let costs = |trial: &&Trial| {
             let values = self.values(trial)?;
@@ -59,15 +60,15 @@ impl Study {
         front.into_iter().flatten().map(|at| trials[at]).collect()
     }
 
-    /// What a trial came to in each objective at its best epoch.
+    /// A trial's value for each objective at its best epoch.
     pub fn values(&self, trial: &Trial) -> Option<Vec<f64>> {
         let result = trial.best_result()?;
         let objectives = self.creation.spec.objectives();
         objectives.map(|objective| result.metrics.get(&objective.metric).copied()).collect()
     }
 
-    /// How much each searched parameter matters for the first objective; all together are 1. `None` if
-    /// the results do not tell. See [`importance`].
+    /// Each searched parameter's importance for the primary objective, summing to 1. `None` if the
+    /// results are uninformative. See [`importance`].
     pub fn importance(&self) -> Option<BTreeMap<&str, f64>> {
         let spec = &self.creation.spec;
         let space = &spec.search.space;

@@ -7,7 +7,7 @@ use crate::trouble::Others;
 use crate::unit::Failure;
 use proptest::prelude::*;
 
-/// The refusal of `record` after `records`; the study must be left as it was.
+/// The error for `record` after `records`. Asserts that the study is unchanged.
 fn refusal(records: Vec<Record>, record: Record) -> Contradiction {
     let mut study = study(creation(3, 3, 2), records);
     let before = study.clone();
@@ -174,7 +174,8 @@ fn next(study: &Study, id: u32) -> Record {
     }
 }
 
-/// Applies `record` to a copy as well: a refusal leaves no trace, acceptance is repeatable.
+/// Applies the entry to a copy as well, and checks that a rejection changes nothing and that the
+/// outcome is deterministic.
 fn apply_checked(study: &mut Study, entry: &Entry) -> Result<bool, TestCaseError> {
     let mut copy = study.clone();
     let outcome = copy.apply(entry);

@@ -1,4 +1,4 @@
-//! Where a trial can be rolled back to, and that going on from there leads to the same trial.
+//! The valid targets of a rollback, and that resuming from each leads to the same trial.
 
 use super::*;
 use crate::testing::rolled_back;
@@ -8,13 +8,13 @@ const PARTITIONS: u32 = 3;
 /// Records of an epoch: a visit of each partition, the validation, the decision.
 const EPOCH_LEN: usize = PARTITIONS as usize + 2;
 
-/// A study of one trial after so many records of its undisturbed path.
+/// A study of one trial after the first `records` records of an undisturbed run.
 fn after(records: usize) -> Study {
     let path = epochs(0, 3, PARTITIONS, 0.5).into_iter().take(records);
     study(creation(1, 9, PARTITIONS), std::iter::once(proposed(0)).chain(path).collect())
 }
 
-/// The places that the study accepts a roll-back to.
+/// The (epoch, visited) targets to which the study accepts a rollback.
 fn places(study: &Study) -> Vec<(u32, u32)> {
     let all = (0..6).flat_map(|epoch| (0..=PARTITIONS + 1).map(move |visited| (epoch, visited)));
     let accepts =
@@ -102,7 +102,7 @@ fn from_every_place_at_every_time_the_same_path_leads_to_the_same_trial() {
             for record in &path[done..progress.max(done)] {
                 study.apply(&at(99, record.clone())).unwrap();
             }
-            // Of the checkpoints before the place nothing is known any more.
+            // The checkpoints before the target are forgotten.
             let known = &study.trials[0].checkpoints;
             assert!(known.iter().all(|c| undisturbed.trials[0].checkpoints.contains(c)));
             assert_eq!(known.last(), undisturbed.trials[0].checkpoints.last());

@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 pub(crate) struct Definition {
     /// What the sampler proposed. The function may ask for some of it, and for others.
     pub(crate) proposed: Config,
-    /// What the function has asked for, and in which epoch first.
+    /// What the function has asked for, and in which epoch it first did.
     asked: BTreeMap<String, (Epoch, Suggestion)>,
-    /// Whether the function has said what it asked for, be it nothing.
+    /// Whether the function has reported what it asked for, even if that was nothing.
     is_known: bool,
-    /// What a user has enqueued of the proposal.
+    /// The part of the proposal that a user enqueued.
     enqueued: Config,
 }
 

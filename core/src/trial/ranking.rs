@@ -9,20 +9,20 @@ use std::cmp::Ordering;
 /// The result that ranks a trial: by default its best epoch.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Best {
-    /// Which epoch; the earlier of equals.
+    /// The epoch; the earliest one if several tie.
     pub epoch: Epoch,
-    /// The objective there.
+    /// The objective at that epoch.
     pub value: f64,
-    /// The loss of the validation there, which decides between equals; infinite if none was reported.
+    /// The validation loss at that epoch, which breaks ties; infinite if none was reported.
     pub loss: f64,
-    /// The state there.
+    /// The checkpoint at that epoch.
     pub state: Digest,
     /// The study ranks by final values, and this trial has not completed.
     pub is_provisional: bool,
 }
 
 impl Best {
-    /// The better one first.
+    /// Orders the better one first.
     pub fn compare(&self, other: &Self, direction: Direction) -> Ordering {
         self.is_provisional
             .cmp(&other.is_provisional)
@@ -45,7 +45,7 @@ fn candidate(result: &EpochResult, spec: &Spec, loss_breaks_ties: bool) -> Optio
 }
 
 impl Trial {
-    /// Takes in the newest result.
+    /// Updates the ranking with the newest result.
     pub(super) fn rank_epoch(&mut self, spec: &Spec, loss_breaks_ties: bool) {
         let new = self.results.last().and_then(|it| candidate(it, spec, loss_breaks_ties));
         let beats = |new: Best, old: Best| {

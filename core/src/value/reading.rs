@@ -1,5 +1,5 @@
-//! Reads values of bounded depth. Lists may hold lists, and a reader that follows them wherever
-//! they lead ends with its stack: a few million bytes from a peer would do.
+//! Decodes values with bounded depth. Lists may contain lists, and without a bound a few megabytes
+//! from a peer could overflow the stack.
 
 use super::Value;
 use minicbor::{Decoder, decode};
@@ -9,9 +9,9 @@ use serde::de::{
 };
 use std::fmt;
 
-/// Lists in lists at most.
+/// The maximum nesting depth of lists.
 const DEPTH_MAX: u8 = 8;
-/// Items for which room is made before they are there.
+/// The most items that are preallocated from an untrusted length.
 const ITEMS_AHEAD: usize = 64;
 
 /// The variants of [`Value`] in their order, which is their number in the journal.
@@ -28,10 +28,10 @@ enum Kind {
 
 const KINDS: &[&str] = &["Bool", "Int", "Float", "Text", "List", "Null"];
 
-/// A value that may hold lists of this depth.
+/// Deserialises a value whose lists may nest this deep.
 struct Within(u8);
 
-/// The items of a list, which may hold lists of this depth.
+/// Deserialises the items of a list, whose own lists may nest this deep.
 struct Items(u8);
 
 impl<'de> Deserialize<'de> for Value {
@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(postcard::from_bytes(&deepest), Ok(nested(DEPTH_MAX)));
         let deeper = postcard::to_stdvec(&nested(DEPTH_MAX + 1)).unwrap();
         assert!(postcard::from_bytes::<Value>(&deeper).is_err());
-        // A list of one list of one list …, as long as the largest description of a study.
+        // Nested single-element lists, as long as the largest study specification.
         assert!(postcard::from_bytes::<Value>(&[4, 1].repeat(8 << 20)).is_err());
         assert!(postcard::from_bytes::<Value>(&[6, 0]).is_err());
     }

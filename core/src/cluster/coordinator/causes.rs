@@ -1,4 +1,4 @@
-//! Why a study gets no further: found from what the coordinator knows at this moment.
+//! Diagnoses stalled studies from the coordinator's current state.
 
 use super::Coordinator;
 use super::host::Host;
@@ -12,21 +12,21 @@ use crate::study::Phase;
 use crate::unit::Step;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// So long after the beginning of a term nothing is said: nodes are still to report. In milliseconds.
+/// No cause is reported this early in a term, because nodes have yet to report.
 const REPORTS_MILLIS: u64 = 3_000;
 
-/// A study that has got on within this time gets on, however short its units are. In milliseconds.
+/// The minimum time without progress before a study counts as stalled, however short its units are.
 const PATIENCE_MILLIS_MIN: u64 = 3_000;
 
-/// A study gets no further if it has had no result for so many times as long as its units take.
+/// A study counts as stalled after this many typical unit durations without a result.
 const PATIENCE: u64 = 3;
 
-/// A unit that was lost so often in a row is worth a word.
+/// The number of consecutive losses at which a unit is reported.
 const LOSSES_MIN: u32 = 3;
 
 impl Coordinator {
-    /// Why a study gets no further, the most certain causes first. Nothing for one that gets on, that
-    /// is over, or that somebody has paused.
+    /// Why a study is stalled, most certain cause first. Empty if it is making progress, has ended,
+    /// or was paused by a user.
     pub fn causes(&self, id: StudyId) -> Vec<Cause> {
         let Some(study) = self.studies.live_one(id) else { return Vec::new() };
         let Some(engine) = study.engine() else { return Vec::new() };
@@ -75,7 +75,7 @@ impl Coordinator {
         nodes.into_iter().map(|node| self.name(node)).collect()
     }
 
-    /// What a study works on, with the nodes that should have it.
+    /// Each data blob of a study: its step, digest, size, and the nodes that should hold it.
     fn needed_data(study: &LedStudy) -> Vec<(Step, Digest, u64, BTreeSet<NodeId>)> {
         let manifest = &study.study().creation.manifest;
         let none = Vec::new();
@@ -91,14 +91,14 @@ impl Coordinator {
         steps.flat_map(blobs).collect()
     }
 
-    /// Whether a study has paused because no node that should have this data can read it. Copies that
-    /// others seem to have are damaged, or would have come by now.
+    /// Whether a study is paused because none of this data's holders can read it. Apparent copies
+    /// on other nodes must be corrupt, or they would have been replicated by now.
     fn waits_for(study: &LedStudy, step: Step) -> bool {
         let paused = matches!(study.study().phase, Phase::Paused(Pause::DataLost(_)));
         paused && study.engine().is_some_and(|engine| engine.view().holders_len(step) == 0)
     }
 
-    /// Nodes that have a blob, as [`Coordinator::holders`]; nobody if a study waits for it in vain.
+    /// Like [`Coordinator::holders`], but empty if a study is paused because no copy is readable.
     pub fn readers(&self, blob: &Digest) -> Vec<NodeId> {
         let waits = |study: &LedStudy| {
             if !matches!(study.study().phase, Phase::Paused(Pause::DataLost(_))) {
@@ -111,7 +111,7 @@ impl Coordinator {
         if in_vain { Vec::new() } else { self.holders(blob) }
     }
 
-    /// Data that no node has; what the same nodes had is told together.
+    /// Data without a readable copy, grouped by its former holders.
     fn lost_data(&self, study: &LedStudy) -> Vec<Cause> {
         let mut lost: BTreeMap<BTreeSet<NodeId>, Vec<String>> = BTreeMap::new();
         for (step, blob, _, mut holders) in Self::needed_data(study) {
@@ -134,7 +134,7 @@ impl Coordinator {
         lost.into_iter().map(cause).collect()
     }
 
-    /// Data that only nodes have which cannot compute the study, and that fits on no other.
+    /// Data that is only on incompatible nodes, and too large for every compatible one.
     fn data_without_room(&self, study: &LedStudy, mates: &[(NodeId, &Host)]) -> Option<Cause> {
         let room = mates.iter().map(|(_, host)| host.room).max().unwrap_or_default();
         let stuck = |blob: &Digest, bytes: u64| {
@@ -151,7 +151,7 @@ impl Coordinator {
         Some(Cause::NoSpace { nodes: self.names_of(nodes), said: said.to_owned() })
     }
 
-    /// Nothing runs: nobody takes units, or others have all slots.
+    /// Why nothing is running: no node accepts units, or other studies occupy all slots.
     fn want_of_slots(
         &self,
         id: StudyId,
@@ -189,8 +189,8 @@ impl Coordinator {
     }
 }
 
-/// Why nothing can be recorded, if nobody leads: `voters` are all who vote, each with whether it is
-/// heard.
+/// The cause to report if there is no quorum. `voters` lists each voter's name and whether it is
+/// reachable.
 pub fn want_of_majority(voters: &[(String, bool)]) -> Option<Cause> {
     let missing = voters.iter().filter(|(_, heard)| !heard).map(|(name, _)| name.clone());
     let missing: Vec<String> = missing.collect();

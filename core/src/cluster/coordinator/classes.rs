@@ -40,12 +40,13 @@ impl Coordinator {
         self.hosts.iter().all(|(_, host)| !host.can_run(spec) || host.numerics != study.class())
     }
 
-    /// Whether there is no node to wait for, as in a local run.
+    /// Whether all members are online and not draining, so there is none to wait for, as in a local
+    /// run.
     fn all_members_stay(&self) -> bool {
         self.names.keys().all(|node| self.hosts.get(*node).is_some_and(|host| !host.draining))
     }
 
-    /// The class with the most slots for this study; of equals, the leader's.
+    /// The class with the most slots for this study. Ties go to the leader's class.
     pub(super) fn largest_class(&self, spec: &Spec) -> Option<Digest> {
         let mut slots: BTreeMap<Digest, u32> = BTreeMap::new();
         for (_, host) in self.hosts.iter().filter(|(_, host)| host.can_run(spec)) {

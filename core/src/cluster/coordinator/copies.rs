@@ -1,13 +1,12 @@
-//! Which blobs should be brought where, and what is on its way.
+//! Blob replication: which copies are needed, and which are in flight.
 //!
-//! A trial's newest checkpoint goes to the node that will need it while that node's slots still
-//! compute, so that no slot waits for a hop; and until it lies on two nodes it goes to another
-//! one, so that no single loss costs more than the unit in flight. Best states and those that
-//! close an epoch lie on two nodes likewise, data on as many as it is placed on.
+//! A trial's latest checkpoint is prefetched to the node that needs it next while that node's slots
+//! are still busy, so that no slot waits for a hop. It is also replicated until two nodes hold it,
+//! so that losing one node costs at most the unit in flight. Best and end-of-epoch checkpoints also
+//! get two replicas. Data is copied to every node it is placed on.
 //!
-//! With every event only the trials are looked at that it has changed: there may be thousands.
-//! Everything is gone through when nodes come, go or change, but not more often than
-//! [`REVIEW_MILLIS`] allows.
+//! An event rechecks only the trials that it changed, because there may be thousands. A full scan
+//! follows when nodes join, leave or change, at most once per [`REVIEW_MILLIS`].
 
 use super::events::{ClusterCommand, Purpose};
 use super::host::{Host, Hosts};
@@ -19,20 +18,20 @@ use crate::ids::{Digest, Moment, NodeId};
 use crate::record::Blob;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many blobs may be on their way to one node.
+/// The maximum number of concurrent transfers to one node.
 const TO_ONE_NODE_MAX: usize = 4;
 
-/// How many nodes are named that have a blob.
+/// The maximum number of source nodes in a copy command.
 const SOURCES_MAX: usize = 16;
 
-/// A copy of which nothing is heard for so long is ordered again.
+/// A copy without a response is requested again after this time.
 const SILENCE_MILLIS_MAX: u64 = 60_000;
 
-/// A copy that failed is tried again after this time, and each time that it fails again after twice as
-/// long: its only source may be damaged.
+/// The initial backoff after a failed copy. It doubles with each failure, because the only source
+/// may be corrupt.
 const RETRY_MILLIS: u64 = 1_000;
 
-/// So often that time is doubled.
+/// Caps the exponential backoff.
 const DOUBLED_MAX: u32 = 6;
 
 /// A copy that should be made.
@@ -45,7 +44,7 @@ pub(super) struct Wanted {
     study: StudyId,
 }
 
-/// Copies that wait until their node can take them: hops first, of these the first wanted.
+/// The copies queued for one node: hops first, then first in, first out.
 #[derive(Debug, Default)]
 struct Waiting {
     order: BTreeMap<(bool, u64), Wanted>,
@@ -54,7 +53,7 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// Each blob waits once, for the most urgent reason.
+    /// Queues a blob at most once, with its most urgent purpose.
     fn push(&mut self, wanted: Wanted) {
         let can_wait = wanted.purpose != Purpose::Hop;
         match self.places.get(&wanted.blob).copied() {
@@ -74,37 +73,37 @@ impl Waiting {
     }
 }
 
-/// The first and the last key that a copy to a node can have.
+/// The inclusive key range of all copies to a node.
 fn copies_to(node: NodeId) -> ((NodeId, Digest), (NodeId, Digest)) {
     ((node, Digest([0; 32])), (node, Digest([u8::MAX; 32])))
 }
 
-/// Copies on their way.
+/// Queued, in-flight and failed copies.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    /// Until when something is to be heard of them.
+    /// When each copy times out.
     under_way: Deadlines<(NodeId, Digest)>,
-    /// When they are tried again.
+    /// When each failed copy is retried.
     failed: Deadlines<(NodeId, Digest)>,
-    /// How often they have failed in a row.
+    /// Consecutive failures per copy.
     failures: BTreeMap<(Digest, NodeId), u32>,
-    /// What is wanted and not ordered yet, by node.
+    /// Copies that have not been dispatched yet, by target node.
     waiting: BTreeMap<NodeId, Waiting>,
-    /// Nodes that may be able to take more of it.
+    /// Nodes that may be able to accept another transfer.
     able: BTreeSet<NodeId>,
-    /// When everything was gone through last.
+    /// When the last full scan ran.
     reviewed: Option<Moment>,
-    /// When it is to be gone through next.
+    /// When the next full scan is due.
     review: Option<Moment>,
 }
 
 impl Copies {
-    /// A node fetches a blob on its own account.
+    /// Tracks a fetch that a node starts without a copy command.
     pub(super) fn under_way(&mut self, node: NodeId, blob: Digest, now: Moment) {
         self.under_way.set((node, blob), Moment(now.0 + SILENCE_MILLIS_MAX));
     }
 
-    /// Whether it was on its way.
+    /// Records a completed copy. Returns whether it was in flight.
     pub(super) fn arrived(&mut self, node: NodeId, blob: Digest) -> bool {
         self.failed.remove(&(node, blob));
         self.failures.remove(&(blob, node));
@@ -122,12 +121,12 @@ impl Copies {
         }
     }
 
-    /// How often in a row a copy has failed.
+    /// The number of consecutive failures of a copy.
     fn failures(&self, node: NodeId, blob: Digest) -> u32 {
         self.failures.get(&(blob, node)).copied().unwrap_or_default()
     }
 
-    /// Earlier failures count no more: the blob has come anew from elsewhere, or nobody needs it.
+    /// Resets the backoff, because there is a fresh source or the blob is no longer needed.
     pub(super) fn forget_failures(&mut self, blob: &Digest) {
         let all = (*blob, NodeId(0))..=(*blob, NodeId(u64::MAX));
         while let Some((&(blob, node), _)) = self.failures.range(all.clone()).next() {
@@ -143,7 +142,7 @@ impl Copies {
         self.waiting.remove(&node);
     }
 
-    /// Nothing more is to be heard of copies to `node` that have come to their `end`.
+    /// Stops tracking the copies to `node` whose blob matches the predicate.
     pub(super) fn end(&mut self, node: NodeId, end: impl Fn(&Digest) -> bool) {
         let (first, last) = copies_to(node);
         self.under_way.remove_between(first, last, |(_, blob)| end(blob));
@@ -151,13 +150,13 @@ impl Copies {
         self.able.insert(node);
     }
 
-    /// Something has changed that concerns more than a few trials.
+    /// Schedules a full scan, after a change that affects more than a few trials.
     pub(super) fn ask_for_review(&mut self, now: Moment) {
         let earliest = self.reviewed.map_or(now, |last| Moment(last.0 + REVIEW_MILLIS));
         self.review = Some(self.review.unwrap_or(earliest.max(now)));
     }
 
-    /// Whether everything is to be gone through now.
+    /// Starts a full scan if one is due, and returns whether it did.
     fn begins_review(&mut self, now: Moment) -> bool {
         let due = self.review.is_some_and(|at| at <= now);
         if due {
@@ -167,7 +166,7 @@ impl Copies {
         due
     }
 
-    /// A copy of which nothing was heard, or that is to be tried again.
+    /// Pops a copy that has timed out or whose backoff has expired.
     fn pop_due(&mut self, now: Moment) -> Option<Digest> {
         let due = self.under_way.pop_due(now).or_else(|| self.failed.pop_due(now));
         let (node, blob) = due?;
@@ -175,7 +174,7 @@ impl Copies {
         Some(blob)
     }
 
-    /// When a copy is to be looked at again, or everything.
+    /// The next timeout, retry or full scan.
     pub(super) fn next(&self) -> Option<Moment> {
         let next = [self.under_way.next(), self.failed.next(), self.review];
         next.into_iter().flatten().min()
@@ -186,7 +185,7 @@ impl Copies {
         self.waiting.entry(wanted.node).or_default().push(wanted);
     }
 
-    /// Orders what is wanted and not on its way, as far as the nodes can take it now.
+    /// Issues commands for queued copies, up to each node's concurrency limit.
     fn order(
         &mut self,
         hosts: &Hosts,
@@ -205,7 +204,7 @@ impl Copies {
                 };
                 let key = (node, blob);
                 let known = self.under_way.contains(&key) || self.failed.contains(&key);
-                // It may have waited for a while.
+                // The request may have gone stale in the queue.
                 let lacks = hosts.get(node).is_some_and(|host| !host.holds(&blob));
                 if known || !lacks || !is_needed(&blob) {
                     continue;
@@ -231,7 +230,7 @@ impl Coordinator {
         self.archive = Some(node);
     }
 
-    /// Orders the copies that should be made.
+    /// Queues the necessary copies and dispatches as many as possible.
     pub(super) fn make_copies(&mut self) {
         let review = self.copies.begins_review(self.now);
         for id in self.studies.live_ids() {
@@ -257,7 +256,7 @@ impl Coordinator {
         }
     }
 
-    /// Wants the copies of these checkpoints that should be made.
+    /// Queues the necessary copies of these checkpoints.
     fn want_states(&mut self, study: StudyId, states: Vec<StateToCopy>) {
         for StateToCopy { state, home, durable, only_hops } in states {
             let away = |home: &NodeId| self.hosts.get(*home).is_some_and(|it| !it.holds(&state));
@@ -277,7 +276,7 @@ impl Coordinator {
         }
     }
 
-    /// Looks again at copies that failed, and at those of which nothing was heard.
+    /// Reconsiders the copies that failed or timed out.
     pub(super) fn retry_copies(&mut self) {
         while let Some(blob) = self.copies.pop_due(self.now) {
             for id in self.studies.live_ids() {
@@ -287,7 +286,7 @@ impl Coordinator {
             if let Some(id) = data_of.map(|(id, _)| id) {
                 self.want_data(id);
             } else if !self.studies.live().any(|(_, study)| study.keeps(&blob)) {
-                // The best state of a study that is over.
+                // The best checkpoint of an ended study.
                 self.copies.ask_for_review(self.now);
             }
         }
@@ -306,7 +305,7 @@ impl Coordinator {
         if holders.next().is_some() {
             return None;
         }
-        // The next one in the ring of nodes, so that each node is the spare of another one.
+        // Take the next node in the ring, which spreads the replicas evenly.
         let ring = self.hosts.ring(first.unwrap_or(NodeId(0)));
         let spares = ring.filter(|(id, host)| stays(host) && Some(*id) != first).map(|(id, _)| id);
         // A node that could not take the copy may have a full disk, or no route to the holder.
@@ -321,7 +320,7 @@ impl Coordinator {
         failed.into_iter().min_by_key(failures)
     }
 
-    /// Wants the data of a study where it should be and is not.
+    /// Queues copies of a study's data to the holders that lack it.
     pub(super) fn want_data(&mut self, study: StudyId) {
         let Some(led) = self.studies.live_one(study) else { return };
         let manifest = &led.study().creation.manifest;
@@ -337,9 +336,9 @@ impl Coordinator {
         }
     }
 
-    /// How many copies of a study's data are still to be made, until every part of it lies on as
-    /// many nodes as data is to lie on, or on all if they are fewer. Nodes that are away count as
-    /// nodes where the data was to lie, not as having it: that may be lost.
+    /// The number of data copies still needed to reach the replication factor, or one per node if
+    /// there are fewer nodes. Offline holders count towards the target but not as replicas, because
+    /// their copies may be lost.
     pub fn data_lacking(&self, id: StudyId) -> usize {
         let Some(study) = self.studies.live_one(id) else { return 0 };
         let replicas = self.replicas_of(study.manifest()).max(1) as usize;
@@ -355,7 +354,7 @@ impl Coordinator {
         partitions.sum::<usize>() + shared.sum::<usize>()
     }
 
-    /// How many more nodes there would have to be for as many copies of a study's data as are wanted.
+    /// How many more nodes a study needs to reach its replication factor.
     pub fn nodes_lacking(&self, id: StudyId) -> usize {
         let Some(study) = self.studies.live_one(id) else { return 0 };
         (self.replicas_of(study.manifest()) as usize).saturating_sub(self.rooms_of(study).len())

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many downloads one node runs at a time.
 const PER_NODE_MAX: usize = 4;
 
-/// An order without a response is repeated after this time, because either may have been lost. A
+/// A command without a response is repeated after this time, because either may have been lost. A
 /// node that is still downloading ignores the repetition.
 const REPEAT_MILLIS: u64 = 60_000;
 
@@ -63,12 +63,12 @@ struct Download {
 pub(super) struct Downloads {
     find_origins: Option<FindOrigins>,
     by_blob: BTreeMap<Digest, Download>,
-    /// Until then a node gets no order for a shard: it is downloading it, or backing off.
+    /// Until then a node gets no command for a shard: it is downloading it, or backing off.
     next_order: Deadlines<(Digest, NodeId)>,
 }
 
 impl Downloads {
-    /// When an order may be repeated or retried.
+    /// When a download may be repeated or retried.
     pub(super) fn next(&self) -> Option<Moment> {
         self.next_order.next()
     }
@@ -120,7 +120,7 @@ impl Coordinator {
         self.downloads.find_origins = Some(find_origins);
     }
 
-    /// Orders the downloads of lost shards, and tells each study whether to wait for them.
+    /// Starts the downloads of lost shards, and tells each study whether to wait for them.
     pub(super) fn review_downloads(&mut self) {
         let mut lost_by_study = Vec::new();
         let mut lost_blobs = BTreeSet::new();

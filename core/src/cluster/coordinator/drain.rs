@@ -7,8 +7,8 @@ use crate::ids::{Digest, NodeId};
 use crate::record::Manifest;
 
 impl Coordinator {
-    /// Whether a node may go: nothing runs on it, and others that stay have everything that only
-    /// it had.
+    /// Whether a node may leave: it is idle, and every needed blob on it also has a copy on a node
+    /// that is not draining.
     pub fn is_drained(&self, node: NodeId) -> bool {
         let Some(host) = self.hosts.get(node) else { return true };
         if self.is_shutting_down() {
@@ -30,7 +30,7 @@ impl Coordinator {
         self.is_idle(node) && !needed.any(|blob| host.holds(&blob) && is_only_here(&blob))
     }
 
-    /// What draining a node would do to the studies that have no other node like it, in words.
+    /// Warnings for the studies that have no equivalent node left if this one is drained.
     pub fn drain_warnings(&self, node: NodeId) -> Vec<String> {
         let Some(host) = self.hosts.get(node) else { return Vec::new() };
         let warning = |study: &LedStudy| {

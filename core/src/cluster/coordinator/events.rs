@@ -1,4 +1,4 @@
-//! What the world tells the coordinator, and what it wants done.
+//! The coordinator's inputs (events) and outputs (commands).
 
 use crate::cluster::diary::{Author, Happening};
 use crate::cluster::label::LabelChange;
@@ -12,171 +12,132 @@ use crate::ids::{Digest, NodeId, SlotId, Stamp};
 use crate::record::Creation;
 use std::collections::BTreeSet;
 
-/// A batch of records on its way to the journal; rises with every batch.
+/// Identifies a batch of records sent to the journal. Increases with every batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ticket(pub u64);
 
 /// An input of the coordinator. Any event may come late, twice or out of order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClusterEvent {
-    /// A node came, or says anew what it has.
+    /// A node joined, or reported its state again.
     NodeReported(Report),
     /// A node's heartbeats are late.
     NodeSuspected(NodeId),
     /// A suspected node's heartbeats are back.
     NodeTrusted(NodeId),
-    /// A node wants to leave when its units are done and others have what it has.
+    /// A node will leave once its units are done and its blobs are replicated elsewhere.
     NodeDraining(NodeId),
-    /// A life of a node is over, and with it all it ran.
+    /// This incarnation of the node has ended; its running units are lost.
     NodeLeft {
-        /// The node.
         node: NodeId,
-        /// Which of its lives.
+        /// The incarnation number.
         boot: u64,
     },
-    /// A trainer died; what it ran is lost, its successor is idle.
+    /// A trainer died. Its unit is lost, and its replacement is idle.
     SlotLost(SlotId),
-    /// A node has a verified copy of a blob, or has made it. Comes before the result of the unit
-    /// that made it.
+    /// A node has received and verified a blob, or produced it. Precedes the result of the unit
+    /// that produced it.
     Arrived {
-        /// The node.
         node: NodeId,
-        /// The blob.
         blob: Digest,
-        /// Tells this time from earlier ones.
+        /// Distinguishes this arrival of the blob from earlier ones.
         stamp: Stamp,
     },
-    /// A node could not get a blob.
+    /// A node failed to fetch a blob.
     Missed {
-        /// The node.
         node: NodeId,
-        /// The blob.
         blob: Digest,
         /// The node's error, for display only.
         why: String,
     },
-    /// Something for one study.
-    Study {
-        /// Which study.
-        study: StudyId,
-        /// What.
-        event: Event,
-    },
-    /// A study was submitted, its data is where [`super::Coordinator::plan`] said.
+    /// An event for one study's engine.
+    Study { study: StudyId, event: Event },
+    /// A study was submitted. Its data is placed according to [`super::Coordinator::plan`].
     Created {
-        /// What it is made of.
         creation: Box<Creation>,
-        /// Where its partitions are.
         placement: Placement,
-        /// Its share of the slots.
+        /// Its weight when slots are shared.
         priority: u32,
     },
-    /// A study's share of the slots changes.
-    Prioritised {
-        /// Which study.
-        study: StudyId,
-        /// Its share.
-        priority: u32,
-    },
-    /// Somebody says something of a study.
-    Labelled {
-        /// Which study.
-        study: StudyId,
-        /// What is said anew.
-        change: LabelChange,
-    },
-    /// The address that a study names was told of it.
+    /// A study's priority changed.
+    Prioritised { study: StudyId, priority: u32 },
+    /// A user changed a study's label.
+    Labelled { study: StudyId, change: LabelChange },
+    /// A study's webhook was notified, or the notification failed.
     Told {
-        /// Which study.
         study: StudyId,
-        /// How many records the study had.
+        /// The study's record count at the notification.
         records: u64,
-        /// Why it has not heard of it, if it has not.
+        /// The error, if delivery failed.
         why: Option<String>,
     },
-    /// Somebody removes a study that is over.
+    /// A user removed an ended study.
     Removed(StudyId),
-    /// An operator decides something about members.
+    /// An operator changed the membership.
     MembersOrdered(MemberOrder),
-    /// Somebody may use the cluster from a browser, or may no more.
+    /// A dashboard user was added, changed or removed.
     UserSet {
-        /// The name.
         name: String,
-        /// `None` for no more.
+        /// `None` removes the user.
         user: Option<User>,
     },
-    /// Data is about to be brought for a study that will be submitted.
+    /// These blobs are about to be uploaded for a new study.
     Reserved(Vec<Digest>),
-    /// These nodes vote now.
+    /// The current set of voters.
     Voting(BTreeSet<NodeId>),
-    /// Something that belongs in the diary and changes nothing else; who asked for it, if anybody
-    /// did.
+    /// An entry for the event log, with the user who caused it, if any. Has no other effect.
     Happened(Happening, Option<Author>),
-    /// Somebody asks for this; the diary tells who, if anything comes of it.
-    Asked {
-        /// Who.
-        by: Author,
-        /// For what.
-        event: Box<ClusterEvent>,
-    },
+    /// An event requested by a user. If it has an effect, the event log records its author.
+    Asked { by: Author, event: Box<ClusterEvent> },
     /// The journal is durable up to and including this batch.
     Durable(Ticket),
-    /// Time has passed: told at [`super::Coordinator::wake_at`] or soon after.
+    /// A timer tick, sent at [`super::Coordinator::wake_at`] or soon after.
     Ticked,
 }
 
-/// Why a blob moves.
+/// Why a blob is copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Purpose {
     /// A trial's checkpoint goes where its next unit runs.
     Hop,
-    /// A checkpoint should not be lost with one node.
+    /// A second replica, so that a checkpoint survives the loss of one node.
     Safety,
-    /// A node is to hold data.
+    /// Data goes to one of its holders.
     Data,
 }
 
-/// An output of the coordinator; carried out in order.
+/// An output of the coordinator. Commands are executed in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClusterCommand {
-    /// Append these to the journal, then tell [`ClusterEvent::Durable`].
+    /// Append records to the journal, then send [`ClusterEvent::Durable`].
     Append {
-        /// Names the batch.
         ticket: Ticket,
-        /// The records, in order; durable together or not at all.
+        /// The records, in order. They become durable atomically.
         records: Vec<ClusterRecord>,
     },
     /// Start a unit.
     Start {
-        /// Of which study.
         study: StudyId,
-        /// What, where, from which state.
+        /// The unit, its slot and its input checkpoint.
         start: Start,
-        /// Who has that state; the node itself may be among them.
+        /// The holders of the input checkpoint, which may include the node itself.
         sources: Vec<NodeId>,
-        /// For so many milliseconds it may make no progress: then it counts as hung.
+        /// The unit counts as hung after this long without progress.
         patience_millis: u64,
     },
-    /// End a unit between two batches.
-    Stop {
-        /// Of which study.
-        study: StudyId,
-        /// Which try.
-        attempt: Try,
-    },
-    /// Bring a blob to a node.
+    /// Stop a unit between two batches.
+    Stop { study: StudyId, attempt: Try },
+    /// Copy a blob to a node.
     Copy {
-        /// Where to.
+        /// The target node.
         node: NodeId,
-        /// What.
         blob: Digest,
-        /// Who has it.
+        /// The nodes that hold the blob.
         sources: Vec<NodeId>,
-        /// Whether it must survive a loss of power.
+        /// Whether the copy must survive a power loss.
         durable: bool,
-        /// What for.
         purpose: Purpose,
-        /// For which study; of several, the first.
+        /// The study that needs it; the first, if there are several.
         study: StudyId,
     },
     /// Have a node download a shard that no live node holds.
@@ -188,18 +149,13 @@ pub enum ClusterCommand {
         /// The object.
         origin: Origin,
     },
-    /// Ask a node for a report: it may have missed something.
-    Ask {
-        /// Whom.
-        node: NodeId,
-    },
-    /// Remove a blob from a node, unless it has come anew.
+    /// Request a report from a node, which may have missed a command.
+    Ask { node: NodeId },
+    /// Remove a blob from a node, unless it has arrived again since.
     Release {
-        /// Where.
         node: NodeId,
-        /// What.
         blob: Digest,
-        /// The newest stamp of it that is known.
+        /// The blob's latest known stamp. A copy with a newer one is kept.
         stamp: Stamp,
     },
 }

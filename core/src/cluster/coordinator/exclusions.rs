@@ -7,7 +7,7 @@ use crate::ids::NodeId;
 use std::collections::BTreeSet;
 
 impl Coordinator {
-    /// The nodes that a study leaves out for being slow: their names, and how many times slower they are.
+    /// The nodes that a study excludes for being slow: their names and slowdown factors.
     pub fn slow_nodes(&self, id: StudyId) -> Vec<(String, f64)> {
         let slow = self.studies.engine(id).into_iter().flat_map(|engine| engine.slow_nodes());
         slow.map(|(node, slowness)| (self.name(node), slowness)).collect()

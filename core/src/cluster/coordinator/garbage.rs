@@ -1,8 +1,9 @@
-//! Blobs that nobody needs: what failed tries, lost messages and earlier lives left on the nodes.
-//! Whatever becomes superfluous in the ordinary course is released at once, by the engines.
+//! Garbage collection of blobs left behind by failed attempts, lost messages and earlier
+//! incarnations. Blobs that become obsolete in normal operation are released at once by the
+//! engines.
 //!
-//! Only blobs are looked at of which something suggests that they are useless: those that came
-//! although nobody needed them, that roll-backs left, whose place is elsewhere now.
+//! There is no full scan. Candidates are blobs that arrived without being needed, that a rollback
+//! left behind, or that are now placed elsewhere.
 
 use super::Coordinator;
 use super::events::ClusterCommand;
@@ -10,49 +11,49 @@ use crate::deadlines::Deadlines;
 use crate::ids::{Digest, Moment, NodeId, Stamp};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long a blob must have been useless before it goes. A result that is on its way, and a
-/// checkpoint that a roll-back is about to make again, become useful within this time.
+/// How long a blob must be unused before it is removed. A result in flight, or a checkpoint that is
+/// recomputed after a rollback, becomes needed within this time.
 const USELESS_MILLIS: u64 = 60_000;
 
-/// An order to remove a blob may be lost. After this time its node is asked what it has. Until then
-/// it is not believed to have the blob that it was told to remove, unless that has come anew.
+/// A release command may be lost, so the node is asked for a report after this time. Until then its
+/// claims to hold the released blob are ignored, unless the stamp is newer.
 const RELEASED_MILLIS: u64 = 60_000;
 
-/// What is thought to be of no use, and what was removed.
+/// Candidates for removal, and tombstones of removed blobs.
 #[derive(Debug, Default)]
 pub(super) struct Garbage {
-    /// When useless blobs go.
+    /// When each candidate's grace period ends.
     useless: Deadlines<(Digest, NodeId)>,
     collected: u64,
-    /// What nodes were told to remove: which stamp of it, and until when that counts.
+    /// For each released blob: the released stamp, and when the tombstone expires.
     released: BTreeMap<(NodeId, Digest), (Stamp, Moment)>,
-    /// These orders in turn, those that count no more too.
+    /// The tombstones in order of expiry, including superseded ones.
     orders: VecDeque<(Moment, NodeId, Digest)>,
-    /// The lives of nodes to which those orders went.
+    /// The incarnation of each node that the tombstones refer to.
     lives: BTreeMap<NodeId, u64>,
-    /// When nodes are asked what they have: they may have missed such an order.
+    /// When to request a report from each node that may have missed a command.
     unsure: Deadlines<NodeId>,
 }
 
 impl Garbage {
-    /// A blob has become useless on a node, as far as can be seen.
+    /// Marks a blob on a node as apparently unused, and restarts its grace period.
     pub(super) fn suspect(&mut self, node: NodeId, blob: Digest, now: Moment) {
         self.useless.set((blob, node), Moment(now.0 + USELESS_MILLIS));
     }
 
-    /// A blob is of no use on a node, perhaps for long.
+    /// Marks a blob as unused, without restarting a grace period that is already running.
     pub(super) fn find(&mut self, node: NodeId, blob: Digest, now: Moment) {
         if !self.useless.contains(&(blob, node)) {
             self.suspect(node, blob, now);
         }
     }
 
-    /// A blob is needed after all.
+    /// Unmarks a blob on all nodes, because it is needed after all.
     pub(super) fn acquit(&mut self, blob: Digest) {
         self.useless.remove_between((blob, NodeId(0)), (blob, NodeId(u64::MAX)), |_| true);
     }
 
-    /// A blob is removed.
+    /// Records the removal of a blob with a tombstone.
     fn release(&mut self, node: NodeId, blob: Digest, stamp: Stamp, now: Moment) {
         self.forget_old_orders(now);
         self.collected += 1;
@@ -67,26 +68,26 @@ impl Garbage {
         let is_old = |(until, ..): &&(Moment, NodeId, Digest)| *until <= now;
         while let Some((_, node, blob)) = self.orders.front().filter(is_old).copied() {
             self.orders.pop_front();
-            // It may have been given again since.
+            // The blob may have been released again since.
             if self.released.get(&(node, blob)).is_some_and(|(_, until)| *until <= now) {
                 self.released.remove(&(node, blob));
             }
         }
     }
 
-    /// A node is told something of which the outcome may not be heard of.
+    /// Schedules a report from a node, after a command whose response may be lost.
     pub(super) fn doubt(&mut self, node: NodeId, now: Moment) {
         if !self.unsure.contains(&node) {
             self.unsure.set(node, Moment(now.0 + RELEASED_MILLIS));
         }
     }
 
-    /// Whether a node has had orders since it last reported what it holds.
+    /// Whether a node has received commands since it last reported its blobs.
     pub(super) fn awaits_report(&self, node: NodeId) -> bool {
         self.unsure.contains(&node)
     }
 
-    /// Whether what a node says of a blob is older than an order to remove it.
+    /// Whether a node's claim to hold a blob predates a command to remove it.
     pub(super) fn is_released(
         &self,
         node: NodeId,
@@ -98,7 +99,7 @@ impl Garbage {
         released.is_some_and(|(released, until)| now < *until && stamp <= *released)
     }
 
-    /// A node has said what it has.
+    /// A node has reported its blobs.
     pub(super) fn reported(&mut self, node: NodeId, now: Moment) {
         self.forget_old_orders(now);
         self.unsure.remove(&node);
@@ -112,7 +113,7 @@ impl Garbage {
         self.released.range(all).map(|(key, _)| *key)
     }
 
-    /// A life of a node speaks. Another one than before has had no orders.
+    /// Records a node's incarnation. A new incarnation drops the tombstones of the previous one.
     pub(super) fn meet(&mut self, node: NodeId, boot: u64) {
         if self.lives.insert(node, boot) != Some(boot) {
             for key in self.orders_to(node).collect::<Vec<_>>() {
@@ -122,7 +123,7 @@ impl Garbage {
         }
     }
 
-    /// A node seems to be gone: if it comes back, it says what it has.
+    /// Cancels the report from a lost node. It reports anyway if it returns.
     pub(super) fn lose(&mut self, lost: NodeId) {
         self.unsure.remove(&lost);
     }
@@ -132,20 +133,20 @@ impl Garbage {
         self.collected
     }
 
-    /// When a blob goes or a node is asked.
+    /// When the next grace period ends or report is due.
     pub(super) fn next(&self) -> Option<Moment> {
         [self.useless.next(), self.unsure.next()].into_iter().flatten().min()
     }
 }
 
 impl Coordinator {
-    /// Removes what has been useless for long enough, and asks nodes that may have missed an order.
+    /// Removes blobs whose grace period has ended, and requests the reports that are due.
     pub(super) fn collect_garbage(&mut self) {
         while let Some(node) = self.garbage.unsure.pop_due(self.now) {
             self.garbage.doubt(node, self.now);
             self.commands.push_back(ClusterCommand::Ask { node });
         }
-        // Without a quorum, the decision that made a blob useless may never become durable.
+        // Without a quorum, the decision that made a blob obsolete may never become durable.
         let lag = self.pending.front().map_or(0, |(.., at)| self.now.millis_since(*at));
         while let Some((blob, node)) = self.garbage.useless.pop_due(self.now) {
             if lag > USELESS_MILLIS / 2 {
@@ -156,7 +157,7 @@ impl Coordinator {
         }
     }
 
-    /// Orders a node to remove a blob, if it has it.
+    /// Tells a node to remove a blob, if it holds it.
     pub(super) fn remove_from(&mut self, node: NodeId, blob: Digest) {
         if let Some(stamp) = self.hosts.remove_blob(node, &blob) {
             self.garbage.release(node, blob, stamp, self.now);
@@ -164,7 +165,7 @@ impl Coordinator {
         }
     }
 
-    /// Nobody needs this blob any more, but it may be about to be made again.
+    /// Marks an unneeded blob for later removal, because it may be about to be recomputed.
     pub(super) fn abandon(&mut self, blob: Digest) {
         if !self.is_needed(&blob) {
             let holders = self.hosts.holders(&blob).map(|(id, _)| id);
@@ -172,7 +173,7 @@ impl Coordinator {
         }
     }
 
-    /// Looks for data on nodes on which it is not placed.
+    /// Marks data on nodes where it is not placed.
     pub(super) fn find_misplaced_data(&mut self) {
         for (_, study) in self.studies.all() {
             for (blob, placed) in study.placed() {
@@ -186,8 +187,8 @@ impl Coordinator {
         }
     }
 
-    /// Whether a blob may go from this node: nobody needs it, or it is data that is placed
-    /// elsewhere and lies there.
+    /// Whether a blob may be removed from this node: it is not needed, or it is data that is placed
+    /// elsewhere and has reached all its holders.
     fn is_useless_on(&self, node: NodeId, blob: &Digest) -> bool {
         if !self.is_needed(blob) {
             return true;
@@ -195,7 +196,7 @@ impl Coordinator {
         let needing = self.studies.all().map(|(_, study)| study);
         let mut needing =
             needing.filter(|study| study.keeps(blob) || study.has_data(blob)).peekable();
-        // Nobody but an upload: it is placed where it is.
+        // If only an upload reserves the blob, it stays where it is.
         needing.peek().is_some()
             && needing.all(|study| {
                 let mut places = study.places_of(blob).peekable();

@@ -1,4 +1,4 @@
-//! The nodes as the coordinator knows them: what they compute with, and who has which blob.
+//! The coordinator's view of the live nodes: their compute resources and the blobs they hold.
 
 use crate::ids::{Digest, NodeId, Stamp};
 use crate::program::ProgramSpec;
@@ -7,26 +7,26 @@ use crate::resources::Capacity;
 use crate::spec::Spec;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node that is there.
+/// A live node.
 #[derive(Debug, Clone)]
 pub(super) struct Host {
     pub(super) boot: u64,
     pub(super) slots: u32,
     pub(super) numerics: Digest,
-    /// Bytes that it could take when it reported.
+    /// Free disk space at its last report.
     pub(super) room: u64,
     pub(super) draining: bool,
     pub(super) capacity: Option<Capacity>,
-    /// The kind of its device; `None` if its release does not say.
+    /// The kind of its device; `None` if its version does not report it.
     pub(super) device: Option<String>,
     /// Its heartbeats are late.
     pub(super) suspected: bool,
-    /// Changed by [`Hosts`] alone.
+    /// Only [`Hosts`] may change this, because it keeps the reverse index.
     held: BTreeMap<Digest, Stamp>,
 }
 
 impl Host {
-    /// A node of which it is not known yet what it has.
+    /// A node whose blobs are not known yet.
     pub(super) fn new(boot: u64, slots: u32, numerics: Digest, room: u64, draining: bool) -> Self {
         let held = BTreeMap::new();
         Self {
@@ -42,7 +42,7 @@ impl Host {
         }
     }
 
-    /// Whether its arithmetic suits a study that is led in `class`.
+    /// Whether its device and numerics class are compatible with a study that runs in `class`.
     pub(super) fn suits(&self, spec: &Spec, class: Digest) -> bool {
         self.has_device_for(spec) && (self.numerics == class || spec.runs_in_any_class())
     }
@@ -58,7 +58,7 @@ impl Host {
         spec.program.as_ref().is_none_or(fits)
     }
 
-    /// Whether it stays, and could compute a study that were led in its class.
+    /// Whether it is not draining and could run the study, regardless of numerics class.
     pub(super) fn can_run(&self, spec: &Spec) -> bool {
         !self.draining
             && self.slots > 0
@@ -66,7 +66,7 @@ impl Host {
             && self.has_resources_for(spec)
     }
 
-    /// Whether it offers the same as before, blobs apart.
+    /// Whether it offers the same as `other`, apart from blobs, and `other` was not suspected.
     fn is_like(&self, other: &Host) -> bool {
         let known = |host: &Host| (host.boot, host.slots, host.numerics, host.draining);
         known(self) == known(other) && !other.suspected
@@ -86,12 +86,11 @@ impl Host {
     }
 }
 
-/// All nodes that are there, and where each blob is.
+/// All live nodes, and an index from each blob to its holders.
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
     hosts: BTreeMap<NodeId, Host>,
     holders: BTreeMap<Digest, BTreeSet<NodeId>>,
-    /// Of all of them.
     slots: usize,
 }
 
@@ -100,7 +99,7 @@ impl Hosts {
         self.hosts.get(&node)
     }
 
-    /// The node, to change what is known of it beside its blobs.
+    /// Mutable access to everything but the node's blobs.
     pub(super) fn get_mut(&mut self, node: NodeId) -> Option<&mut Host> {
         self.hosts.get_mut(&node)
     }
@@ -113,7 +112,7 @@ impl Hosts {
         self.hosts.iter().map(|(id, host)| (*id, host))
     }
 
-    /// The nodes whose numbers follow `after`, then the others: once round.
+    /// All nodes in ring order by id, starting after `after`.
     pub(super) fn ring(&self, after: NodeId) -> impl Iterator<Item = (NodeId, &Host)> {
         let behind = NodeId(after.0.saturating_add(1));
         let ring = self.hosts.range(behind..).chain(self.hosts.range(..behind));
@@ -124,13 +123,13 @@ impl Hosts {
         self.hosts.keys().copied()
     }
 
-    /// How many slots all nodes have.
+    /// The total number of slots.
     pub(super) fn slots_len(&self) -> usize {
         self.slots
     }
 
-    /// A node is there, or says anew what it offers; whether that was known. What this life of it is
-    /// known to have it still has.
+    /// Adds or updates a node, and returns whether it was already known and is unchanged. The same
+    /// incarnation keeps its known blobs.
     pub(super) fn meet(&mut self, node: NodeId, mut host: Host) -> bool {
         if let Some(known) = self.hosts.get_mut(&node).filter(|known| known.boot == host.boot) {
             self.slots = self.slots - known.slots as usize + host.slots as usize;
@@ -145,8 +144,8 @@ impl Hosts {
         false
     }
 
-    /// Leaves only what is news of what a node says it has. That costs little if both are in order,
-    /// as they are: a node says again and again that it has thousands of blobs.
+    /// Keeps only the reported blobs that are unknown or have a newer stamp. This is a linear merge
+    /// of two sorted lists, because nodes repeatedly report thousands of blobs.
     pub(super) fn leave_news(&self, node: NodeId, told: &mut Vec<(Digest, Stamp)>) {
         let Some(host) = self.hosts.get(&node) else { return };
         let mut known = host.held.iter().peekable();
@@ -172,7 +171,7 @@ impl Hosts {
         }
     }
 
-    /// A node has a blob; whether that is news.
+    /// Records that a node holds a blob. Returns whether the blob or its stamp is new.
     pub(super) fn add_blob(&mut self, node: NodeId, blob: Digest, stamp: Stamp) -> bool {
         let Some(host) = self.hosts.get_mut(&node) else { return false };
         let news = host.stamp(&blob).is_none_or(|known| known < stamp);
@@ -183,7 +182,7 @@ impl Hosts {
         news
     }
 
-    /// A node has a blob no more; the stamp that it had, if it was there.
+    /// Records that a node no longer holds a blob. Returns its stamp, if it held it.
     pub(super) fn remove_blob(&mut self, node: NodeId, blob: &Digest) -> Option<Stamp> {
         let stamp = self.hosts.get_mut(&node)?.held.remove(blob)?;
         self.unlist(node, blob);
@@ -194,13 +193,13 @@ impl Hosts {
         self.hosts.get(&node).is_some_and(|host| host.holds(blob))
     }
 
-    /// The nodes that have a blob, by number.
+    /// The nodes that hold a blob, ordered by id.
     pub(super) fn holders(&self, blob: &Digest) -> impl Iterator<Item = (NodeId, &Host)> {
         let holders = self.holders.get(blob).into_iter().flatten();
         holders.filter_map(|node| Some((*node, self.hosts.get(node)?)))
     }
 
-    /// The same; those that are silent last, since asking them may cost seconds.
+    /// The holders of a blob, with suspected nodes last because a request to them may take seconds.
     pub(super) fn sources(&self, blob: &Digest) -> Vec<NodeId> {
         let mut sources: Vec<(bool, NodeId)> =
             self.holders(blob).map(|(id, host)| (host.suspected, id)).collect();

@@ -20,8 +20,8 @@ impl Coordinator {
         placement
     }
 
-    /// Makes every node that has a partition one of its holders, and adds others only up to the number
-    /// of replicas. No holder is ever dropped. Whether anything has changed.
+    /// Makes every node that has a partition one of its holders, and adds others only up to the
+    /// number of replicas. No holder is ever dropped. Returns whether the placement changed.
     pub(super) fn keep_in_place(
         &self,
         manifest: &Manifest,
@@ -38,7 +38,8 @@ impl Coordinator {
                 let missing = blobs.clone().filter(|blob| !self.hosts.hold(node, &blob.digest));
                 missing.fold(None, |sum, blob| Some(sum.unwrap_or(0) + blob.bytes))
             };
-            // Where all nodes see the same files, each is still the first holder of one stretch.
+            // If all nodes see the same files, each is still the first holder of one contiguous
+            // range.
             let ring = rooms.iter().cycle().skip(at * rooms.len() / partitions).take(rooms.len());
             let mut others: Vec<(Option<u64>, NodeId)> = ring
                 .filter(|room| !holders.contains(&room.node))

@@ -1,4 +1,4 @@
-//! A study as its leader keeps it: its engine while it is under way, and where its data is.
+//! The leader's state for one study: its engine while it is live, and the placement of its data.
 
 use super::host::Host;
 use crate::cluster::label::Label;
@@ -14,17 +14,17 @@ use crate::trial::Trial;
 use crate::unit::Step;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A study's state at the leader.
+/// Whether a study currently has an engine.
 enum State {
-    /// Under way, or paused.
+    /// Running or paused.
     Live(Box<Engine>),
-    /// Over, or not led yet.
+    /// Ended, or not activated yet.
     Still(Box<Study>),
-    /// Between the two.
+    /// A placeholder during a transition between the other two.
     Moving,
 }
 
-/// A study and what the cluster keeps for it.
+/// A study and its cluster-level state.
 pub(super) struct LedStudy {
     state: State,
     /// How many of its records went to the journal.
@@ -32,15 +32,15 @@ pub(super) struct LedStudy {
     pub(super) priority: u32,
     pub(super) label: Label,
     pub(super) placement: Placement,
-    /// What users want of it.
+    /// The desired state that users requested.
     pub(super) wanted: Wanted,
-    /// The nodes that the diary knows to be quarantined, and to be slow.
+    /// The nodes already logged as quarantined and, below, as slow.
     pub(super) quarantined: BTreeSet<NodeId>,
     pub(super) slow: BTreeSet<NodeId>,
     class: Digest,
-    /// Of each blob: its size, and the partitions that it is part of.
+    /// For each data blob: its size, and the partitions that it belongs to.
     data: BTreeMap<Digest, (u64, Vec<usize>)>,
-    /// It is over, and somebody wants more of it.
+    /// It has ended, and a user requested more trials or epochs.
     reopened: bool,
 }
 
@@ -76,12 +76,12 @@ impl LedStudy {
         }
     }
 
-    /// Somebody wants more of a study that is over.
+    /// Lets an ended study be activated again.
     pub(super) fn reopen(&mut self) {
         self.reopened = true;
     }
 
-    /// Gives the study an engine, unless it is over and nobody wants more of it.
+    /// Gives the study an engine, unless it has ended and was not reopened.
     pub(super) fn lead(&mut self, term: Term, class: Digest, now: Moment) {
         self.class = class;
         let State::Still(study) = std::mem::replace(&mut self.state, State::Moving) else { return };
@@ -89,7 +89,7 @@ impl LedStudy {
         self.state = if is_over && !std::mem::take(&mut self.reopened) {
             State::Still(study)
         } else {
-            // Terms of a study rise, also where one leader leads twice.
+            // A study's term always increases, even if the same leader activates it twice.
             let term = term.max(Term(study.term.0 + 1));
             let recorded = Seq(self.records.max(1));
             let mut engine = Engine::new(*study, recorded, term, class, now);
@@ -98,7 +98,6 @@ impl LedStudy {
         };
     }
 
-    /// Its data is to lie elsewhere now.
     pub(super) fn place(&mut self, placement: Placement) {
         let nodes = placed_on(&placement);
         self.placement = placement;
@@ -107,7 +106,8 @@ impl LedStudy {
         }
     }
 
-    /// Lets the engine go when the study is over and everything about it durable; whether it has.
+    /// Drops the engine once the study has ended and all its records are durable. Returns whether
+    /// it did.
     pub(super) fn retire(&mut self) -> bool {
         let over = |engine: &Engine| {
             matches!(engine.study().phase, Phase::Ended(_)) && engine.is_at_rest()
@@ -148,13 +148,13 @@ impl LedStudy {
         }
     }
 
-    /// The number of the next record that goes to the journal.
+    /// Allocates the sequence number of its next record.
     pub(super) fn number_next(&mut self) -> Seq {
         self.records += 1;
         Seq(self.records - 1)
     }
 
-    /// The numerics class that computes it.
+    /// The numerics class that it runs in.
     pub(super) fn class(&self) -> Digest {
         self.class
     }
@@ -175,12 +175,12 @@ impl LedStudy {
         partitions.filter_map(|at| self.placement.get(*at))
     }
 
-    /// Its partitions and its validation rows.
+    /// All its data blobs.
     pub(super) fn data(&self) -> impl Iterator<Item = &Digest> {
         self.data.keys()
     }
 
-    /// Whether this is a partition of it, or its validation rows.
+    /// Whether this is one of its data blobs.
     pub(super) fn has_data(&self, blob: &Digest) -> bool {
         self.data.contains_key(blob)
     }
@@ -211,7 +211,7 @@ impl LedStudy {
         self.data.keys().copied().chain(self.kept()).collect()
     }
 
-    /// The checkpoints that should lie on two nodes.
+    /// The checkpoints that should have two replicas.
     pub(super) fn states_to_copy(&self) -> Vec<StateToCopy> {
         match &self.state {
             State::Live(engine) => engine.states_to_copy(),
@@ -219,24 +219,25 @@ impl LedStudy {
         }
     }
 
-    /// What is there when it is over: also the states from which trials would go on with a larger
-    /// budget.
+    /// The blobs kept after it has ended, including the checkpoints that trials would resume from
+    /// if the budget were raised.
     fn left(&self) -> impl Iterator<Item = Digest> {
         let trials = self.study().trials.iter().flat_map(Trial::lasting);
         self.lasting().chain(trials.map(|checkpoint| checkpoint.state))
     }
 
-    /// What must not be lost when it is over: the best states, the test rows and the code.
+    /// The blobs that must stay replicated after it has ended: the best checkpoints, the test rows
+    /// and the code.
     fn lasting(&self) -> impl Iterator<Item = Digest> {
         let (study, manifest) = (self.study(), &self.study().creation.manifest);
-        // Nobody has a source for the stand-in of a program's data.
+        // The placeholder for a program's data cannot be recreated from any source.
         let stand_in = study.creation.spec.workload().keeps_slots().then_some(&manifest.validation);
         let data =
             manifest.test_blobs().chain(&manifest.code).chain(stand_in).map(|blob| blob.digest);
         self.best().into_iter().chain(data).chain(study.top_states())
     }
 
-    /// The state of its best epoch.
+    /// The checkpoint of its best epoch.
     pub(super) fn best(&self) -> Option<Digest> {
         self.study().best().map(|(_, best)| best.state)
     }
@@ -251,18 +252,20 @@ impl LedStudy {
         host.has_resources_for(&self.study().creation.spec)
     }
 
-    /// Whether a node's arithmetic suits it.
+    /// Whether a node's device and numerics class are compatible with it.
     pub(super) fn suits(&self, host: &Host) -> bool {
         host.suits(&self.study().creation.spec, self.class)
     }
 
-    /// What a node has for this study, as an event; `None` for a node that does not suit it.
+    /// The event that offers a node's slots and data to this study; `None` if the node is
+    /// incompatible.
     pub(super) fn joined(&self, node: NodeId, host: &Host) -> Option<Event> {
         if !self.suits(host) {
             return None;
         }
         let manifest = &self.study().creation.manifest;
-        // A program's one partition goes to all nodes. One that was away need not wait for its place.
+        // A program's only partition goes to all nodes, so a returning node need not wait for
+        // placement.
         let spec = &self.study().creation.spec;
         let is_everywhere =
             spec.workload().keeps_slots() && manifest.partitions.len() == 1 && host.can_run(spec);
@@ -280,7 +283,7 @@ impl LedStudy {
     }
 }
 
-/// On how many nodes data lies.
+/// The number of distinct nodes in a placement.
 fn placed_on(placement: &Placement) -> usize {
     placement.iter().flatten().collect::<BTreeSet<_>>().len()
 }

@@ -1,5 +1,5 @@
-//! Cuts between nodes: one that cannot fetch a checkpoint which others have is left out for a while.
-//! The checkpoint is not lost, and its trial has not failed.
+//! Handles partial network partitions. A node that cannot fetch a checkpoint that others hold is
+//! excluded for a while. The checkpoint is not lost, and its trial has not failed.
 
 use super::led_study::LedStudy;
 use super::{ClusterCommand, Coordinator, REPLACE_MILLIS};
@@ -10,18 +10,18 @@ use crate::ids::{Digest, Moment, NodeId};
 use crate::unit::Failure;
 use std::collections::BTreeMap;
 
-/// How often a node may fail to fetch a checkpoint before that counts as a failure of the unit:
-/// what nobody can fetch is damaged.
+/// How often a node may fail to fetch a checkpoint before the unit counts as failed. A checkpoint
+/// that can never be fetched is corrupt.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// How long a node is left out.
+/// How long a node is excluded after repeated failures.
 const LEFT_OUT_MILLIS: u64 = REPLACE_MILLIS / 2;
 
-/// The same after its first failure: the node that it was to fetch the checkpoint from may just have
-/// died, and it is told of the others with the next order.
+/// The shorter exclusion after the first failure. The source may just have died, and the next
+/// command lists the other holders.
 const FIRST_MILLIS: u64 = 250;
 
-/// Who could not fetch what, and who is left out for which study until when.
+/// Fetch failures per checkpoint and node, and when each exclusion from a study ends.
 #[derive(Debug, Default)]
 pub(super) struct LeftOut {
     failures: BTreeMap<(Digest, NodeId), u32>,
@@ -29,7 +29,7 @@ pub(super) struct LeftOut {
 }
 
 impl LeftOut {
-    /// Nobody needs this checkpoint any more.
+    /// Forgets the failures of a checkpoint that is no longer needed.
     pub(super) fn forget(&mut self, state: &Digest) {
         let all = (*state, NodeId(0))..=(*state, NodeId(u64::MAX));
         while let Some((key, _)) = self.failures.range(all.clone()).next() {
@@ -38,15 +38,15 @@ impl LeftOut {
         }
     }
 
-    /// When a node gets another chance.
+    /// When the next exclusion ends.
     pub(super) fn next(&self) -> Option<Moment> {
         self.until.next()
     }
 }
 
 impl Coordinator {
-    /// What a study is to hear of a unit that failed for want of its checkpoint: if others have
-    /// that, only that this node is of no use for the unit now.
+    /// Rewrites a failure caused by an unusable checkpoint. If other nodes hold the checkpoint, the
+    /// study only learns that this node cannot run the unit for now.
     pub(super) fn judge_failure(&mut self, study: StudyId, event: Event) -> Event {
         let Event::UnitFailed(attempt, Failure::StateUnusable { state, detail }) = &event else {
             return event;
@@ -55,10 +55,11 @@ impl Coordinator {
         if !self.is_under_way(study, attempt) || attempt.input != Some(state) {
             return event;
         }
-        // It has it not, or not whole.
+        // The node's copy is missing or corrupt.
         let elsewhere = self.hosts.holders(&state).any(|(id, _)| id != node);
         if elsewhere {
-            // It is fetched anew; else it would be told of again, and count as a copy.
+            // Force a refetch. Otherwise the node would report the bad copy again, and it would
+            // count as a replica.
             self.remove_from(node, state);
         } else {
             self.hosts.remove_blob(node, &state);
@@ -76,7 +77,7 @@ impl Coordinator {
         Event::UnitFailed(*attempt, Failure::DataUnusable(detail.clone()))
     }
 
-    /// Data that a node could not read is not there any more, and is fetched anew from others.
+    /// Drops data that a node could not read, and fetches it again from other holders.
     pub(super) fn replace_unusable_data(&mut self, study: StudyId, event: &Event) {
         let Event::UnitFailed(attempt, Failure::DataUnusable(_)) = event else { return };
         let Some(led) = self.studies.get(study).filter(|_| self.is_under_way(study, attempt))
@@ -112,7 +113,7 @@ impl Coordinator {
         engine.and_then(|engine| engine.running_on(attempt.slot)) == Some(attempt)
     }
 
-    /// Gives nodes that were left out another chance.
+    /// Offers nodes to their studies again once their exclusion has ended.
     pub(super) fn let_in(&mut self) {
         while let Some((study, node)) = self.left_out.until.pop_due(self.now) {
             self.offer_anew(study, node);

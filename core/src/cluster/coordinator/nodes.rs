@@ -1,4 +1,4 @@
-//! What the coordinator hears of nodes: that they are there, what they have, that they are gone.
+//! Handles node events: reports, suspicion, draining, departure and blob arrivals.
 
 use super::host::Host;
 use super::{ClusterRecord, Coordinator, REPLACE_MILLIS};
@@ -33,13 +33,14 @@ impl Coordinator {
             self.copies.forget_node(node);
             self.downloads.forget_node(node);
         }
-        // Studies of its former class will not hear of its new life, so they are told of the end.
+        // Studies of its former class will not see the new incarnation, so tell them that the old
+        // one ended.
         if let Some(former) = self.hosts.get(node).filter(|host| host.numerics != numerics) {
             self.node_left(node, former.boot);
         }
         self.garbage.meet(node, boot);
         self.end_earlier_lives(node, boot, &name);
-        // One that leaves may have been removed meanwhile.
+        // A draining node may have been removed in the meantime, so do not record its name again.
         let leaves = draining || self.hosts.get(node).is_some_and(|host| host.draining);
         if !leaves && self.names.get(&node) != Some(&name) {
             self.names.retain(|_, known| *known != name);
@@ -61,7 +62,7 @@ impl Coordinator {
         self.garbage.reported(node, self.now);
         self.copies.end(node, |blob| self.hosts.hold(node, blob));
         held.iter().for_each(|(blob, _)| self.copies.forget_failures(blob));
-        // Its submitter may have brought it because no copy of it was whole.
+        // The submitter may have uploaded it again because no copy was intact.
         let is_data = |blob| self.studies.live().any(|(_, study)| study.has_data(blob));
         let brings_data = same && held.iter().any(|(blob, _)| is_data(blob));
         for id in self.studies.live_ids() {
@@ -80,7 +81,7 @@ impl Coordinator {
         }
     }
 
-    /// Tells a study what a node is and what has come to it for the study.
+    /// Tells a study about a node and the checkpoints that it has newly reported.
     fn introduce(&mut self, id: StudyId, node: NodeId, news: &[(Digest, Stamp)]) {
         self.offer_anew(id, node);
         let Some(engine) = self.studies.engine(id) else { return };
@@ -91,8 +92,8 @@ impl Coordinator {
         kept.into_iter().for_each(|state| self.tell(id, Event::StateStored { node, state }));
     }
 
-    /// A node that has lost its disk comes back under its name and another number. Its earlier life
-    /// is over, also when nobody noticed how it ended.
+    /// A node that has lost its disk returns with the same name and a new id. Its earlier
+    /// incarnation has ended, even if that went undetected.
     fn end_earlier_lives(&mut self, node: NodeId, boot: u64, name: &str) {
         let named = self.hosts.iter().filter(|(id, host)| *id != node && host.boot < boot);
         let named = named.filter(|(id, _)| self.names.get(id).is_some_and(|known| known == name));
@@ -109,7 +110,7 @@ impl Coordinator {
         }
     }
 
-    /// A node that was removed is named anew if it comes back.
+    /// Records a membership change. A removed node's name is recorded again if it returns.
     pub(super) fn members_ordered(&mut self, order: MemberOrder) {
         if let MemberOrder::Removed(node) = order {
             self.names.remove(&node);
@@ -140,7 +141,7 @@ impl Coordinator {
         }
     }
 
-    /// A node has a blob; whether anything may follow from that now.
+    /// Records that a node holds a blob. Returns whether that may require further action.
     pub(super) fn arrived(&mut self, node: NodeId, blob: Digest, stamp: Stamp) -> bool {
         if self.garbage.is_released(node, &blob, stamp, self.now) {
             return false;
@@ -156,7 +157,7 @@ impl Coordinator {
                 needed = true;
                 self.tell(id, Event::StateStored { node, state: blob });
             } else if let Some(bytes) = study.bytes_of_data(&blob) {
-                // Until it reports anew.
+                // An estimate until the node's next report.
                 if !needed && let Some(host) = self.hosts.get_mut(node) {
                     host.room = host.room.saturating_sub(bytes);
                 }
@@ -164,20 +165,20 @@ impl Coordinator {
                 self.offer_anew(id, node);
                 self.review_placements();
                 if !awaited {
-                    // Its submitter has brought it, perhaps because no copy of it was whole.
+                    // The submitter uploaded it, perhaps because no copy was intact.
                     self.copies.forget_failures(&blob);
                     self.want_data(id);
                 }
             }
         }
         if !needed && !self.is_needed(&blob) {
-            // Most of these are of results, which are told next.
+            // Usually the output of a unit whose result arrives next.
             self.garbage.suspect(node, blob, self.now);
         }
         needed || awaited
     }
 
-    /// Tells a study what a node has for it now.
+    /// Sends a study the node's current offer of slots and data.
     pub(super) fn offer_anew(&mut self, id: StudyId, node: NodeId) {
         let (Some(study), Some(host)) = (self.studies.get(id), self.hosts.get(node)) else {
             return;

@@ -1,5 +1,5 @@
-//! What of all that happens becomes an entry of the diary. Something that happens again and again
-//! is counted: it must not drive everything else out of the diary.
+//! Writes the event log. Repeated events are rate-limited and counted, so that they do not evict
+//! everything else from the log.
 
 use super::{ClusterEvent, Coordinator};
 use crate::cluster::diary::{Absence, Author, Diary, Entry, Happening, MemberChange};
@@ -9,17 +9,17 @@ use crate::engine::Event;
 use crate::ids::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of the same thing only the first [`NOTED_MAX`] within this time get entries of their own.
+/// Within this window, only the first [`NOTED_MAX`] events of a topic get their own entries.
 const WINDOW_MILLIS: u64 = 600_000;
 const NOTED_MAX: u32 = 3;
 
-/// A node that was there under the last leader may take so long to report to this one.
+/// How long a node that was present under the previous leader may take to report to this one.
 const REPORT_MILLIS: u64 = 15_000;
 
-/// How many topics are remembered at least.
+/// Above this number of topics, stale ones are pruned.
 const TOPICS_MAX: usize = 1_024;
 
-/// What can happen again and again.
+/// The key by which repeated events are rate-limited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Joined(NodeId),
@@ -41,45 +41,45 @@ impl Topic {
             | Happening::NodeSlow { study, name, .. } => {
                 Some(Topic::Excluded(checksum(&[study, name, what.kind()])))
             }
-            // People do not flood a diary, and every one of their orders counts.
+            // User actions are rare and all matter, so they are never suppressed.
             _ => None,
         }
     }
 }
 
-/// Two things that share a topic are only noted more rarely.
+/// A hash collision is harmless: the two topics then share a rate limit.
 fn checksum(names: &[&str]) -> u32 {
     let bytes = names.iter().flat_map(|name| name.bytes());
     bytes.fold(0, |sum: u32, byte| sum.wrapping_mul(31).wrapping_add(byte.into()))
 }
 
-/// What has happened of a topic in its present window.
+/// A topic's counters in its current window.
 #[derive(Debug, Default)]
 struct Lately {
     since: Moment,
     noted: u32,
-    /// What got no entry: how often, when last, and what that was.
+    /// The number of suppressed events and, below, the last of them.
     held: u32,
     last: Option<(Moment, Happening)>,
 }
 
-/// What the coordinator needs to know to write a diary.
+/// The state needed to write the event log.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     next: u64,
-    /// The nodes that are there as far as the diary tells.
+    /// The nodes that are present according to the event log, with incarnation and name.
     present: BTreeMap<NodeId, (u64, String)>,
     topics: BTreeMap<Topic, Lately>,
-    /// When it is told how often something happened that got no entries.
+    /// When each topic's summary of suppressed events is due.
     due: Deadlines<Topic>,
-    /// Who votes, once that is told.
+    /// The last known set of voters.
     voters: Option<BTreeSet<NodeId>>,
-    /// When nodes count as gone that have never reported to this leader.
+    /// When nodes that have not reported to this leader are logged as gone.
     missing_at: Option<Moment>,
 }
 
 impl Notes {
-    /// Goes on with the diary of an earlier leader.
+    /// Continues the event log of an earlier leader.
     pub(super) fn new(diary: &Diary, now: Moment) -> Self {
         let present = diary.present().clone();
         let missing_at = (!present.is_empty()).then_some(Moment(now.0 + REPORT_MILLIS));
@@ -94,12 +94,12 @@ impl Notes {
         notes
     }
 
-    /// The next moment at which time alone makes an entry.
+    /// When the next time-triggered entry is due.
     pub(super) fn next(&self) -> Option<Moment> {
         [self.due.next(), self.missing_at].into_iter().flatten().min()
     }
 
-    /// The entry that something gets, if it gets one.
+    /// The entry for an event, or `None` if it is suppressed.
     fn note(&mut self, now: Moment, what: Happening, by: Option<Author>) -> Option<Entry> {
         if let Some(topic) = Topic::of(&what) {
             if self.topics.len() > TOPICS_MAX {
@@ -126,23 +126,23 @@ impl Notes {
         Entry { number: self.next - 1, at, what, by, repeats }
     }
 
-    /// The next entry that tells how often something happened.
+    /// The next due entry that summarises suppressed events.
     fn next_repetition(&mut self, now: Moment) -> Option<Entry> {
         let topic = self.due.pop_due(now)?;
         let lately = self.topics.get_mut(&topic)?;
         let (held, last) = (lately.held, lately.last.take());
-        // It still goes on, as far as anybody knows: the next window has this one entry.
+        // Assume that the repetition continues, so the next window gets only a summary.
         *lately = Lately { since: now, noted: NOTED_MAX, held: 0, last: None };
         let (at, what) = last?;
         Some(self.entry(at, what, None, held - 1))
     }
 }
 
-/// What somebody asked for, and who.
+/// A user's action and its author.
 pub(super) type Deed = Option<(Happening, Author)>;
 
 impl Coordinator {
-    /// Takes apart what somebody asks for: the event as such, and what the diary will tell of it.
+    /// Unwraps a user's request into the inner event and the action to log.
     pub(super) fn split(&self, event: ClusterEvent) -> (ClusterEvent, Deed) {
         match event {
             ClusterEvent::Asked { by, event } => {
@@ -186,14 +186,14 @@ impl Coordinator {
         })
     }
 
-    /// Notes what somebody asked for, if anything came of it.
+    /// Logs a user's action, if it had an effect.
     pub(super) fn note_deed(&mut self, deed: Deed) {
         if let Some((what, by)) = deed.filter(|_| !self.decided.is_empty()) {
             self.note(what, Some(by));
         }
     }
 
-    /// Notes who votes now and did not before, and the reverse.
+    /// Logs promotions and demotions of voters.
     pub(super) fn note_voters(&mut self, voters: BTreeSet<NodeId>) {
         let before = self.notes.voters.replace(voters.clone()).unwrap_or_else(|| voters.clone());
         let promoted = voters.difference(&before).map(|node| (*node, MemberChange::Promoted));
@@ -204,7 +204,7 @@ impl Coordinator {
         }
     }
 
-    /// Something has happened that the diary may tell.
+    /// Logs an event, unless it is a duplicate or rate-limited.
     pub(super) fn note(&mut self, mut what: Happening, by: Option<Author>) {
         match &mut what {
             Happening::NodeJoined { node, boot, name } => {
@@ -229,7 +229,7 @@ impl Coordinator {
         self.decided.extend(entry.map(ClusterRecord::Noted));
     }
 
-    /// The address that a study names was told of it, or could not be.
+    /// Records that a study's webhook was notified, and logs a failed delivery.
     pub(super) fn told(&mut self, study: StudyId, records: u64, why: Option<String>) {
         let Some(name) = self.studies.get(study).map(|it| it.study().creation.spec.name.clone())
         else {
@@ -241,8 +241,7 @@ impl Coordinator {
         }
     }
 
-    /// Tells how often something happened that got no entries, and of nodes that went while nobody
-    /// led.
+    /// Logs summaries of suppressed events, and the nodes that left while there was no leader.
     pub(super) fn note_repetitions(&mut self) {
         if self.notes.missing_at.take_if(|at| *at <= self.now).is_some() {
             let mut missing = self.notes.present.clone();

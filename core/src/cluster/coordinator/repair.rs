@@ -1,4 +1,4 @@
-//! Data that has lost holders gets new ones, and nodes that have come get their share.
+//! Re-replicates data that has lost holders, and rebalances it onto new nodes.
 
 use super::host::Host;
 use super::led_study::LedStudy;
@@ -12,14 +12,12 @@ use crate::spec::Spec;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Coordinator {
-    /// Something has changed about where data is or can be. What comes together is looked at
-    /// together.
+    /// Schedules a review of data placement. Changes in quick succession share one review.
     pub(super) fn review_placements(&mut self) {
         self.placements_at.get_or_insert(Moment(self.now.0 + REVIEW_MILLIS));
     }
 
-    /// Gives data that has lost holders new ones, and nodes that have come their share, if it is
-    /// time for that.
+    /// Repairs and rebalances the placements, if a review is due.
     pub(super) fn repair(&mut self) {
         while self.absent.pop_due(self.now).is_some() {
             self.placements_at = Some(self.now);
@@ -31,7 +29,7 @@ impl Coordinator {
             return;
         }
         self.placements_at = None;
-        // Nodes that are away for a moment only still count as there.
+        // Nodes that have been offline only briefly still count as holders.
         let placed = self.studies.live().flat_map(|(_, study)| study.placement.iter().flatten());
         let absent: BTreeSet<NodeId> =
             placed.copied().filter(|node| self.absent.contains(node)).collect();
@@ -89,7 +87,7 @@ impl Coordinator {
         nodes.filter(|node| self.hosts.get(*node).is_some_and(|host| host.draining)).collect()
     }
 
-    /// Where a study's data should lie from now on, if not where it is.
+    /// A study's new placement, or `None` if it is unchanged.
     fn placed_anew(&self, study: &LedStudy, rooms: &[Room], absent: &[Room]) -> Option<Placement> {
         if rooms.is_empty() {
             return None;
@@ -104,7 +102,7 @@ impl Coordinator {
         if manifest.is_in_place() {
             return self.keep_in_place(manifest, &mut placement, &counted).then_some(placement);
         }
-        // Shares change only when nobody is missed: they would move twice.
+        // Rebalance only when no holder is absent, or data would move twice.
         let changed = placement::repair(&mut placement, &sizes, &counted, replicas, holds)
             || absent.is_empty()
                 && placement::balance(&mut placement, &sizes, rooms, replicas, holds);
@@ -122,8 +120,8 @@ impl Coordinator {
         self.rooms(&study.study().creation.spec, study.class())
     }
 
-    /// The nodes that hold a study's data: those that compute it, and if these are fewer than the
-    /// replicas, others that suit it.
+    /// The nodes that may hold a study's data, with their free space: those that can run it and, if
+    /// these are fewer than the replicas, other compatible ones.
     pub(super) fn rooms(&self, spec: &Spec, class: Digest) -> Vec<Room> {
         let promised = self.promised();
         let suited =
@@ -138,8 +136,8 @@ impl Coordinator {
         open.into_iter().map(room).collect()
     }
 
-    /// Bytes of the data that is to lie on each node and has not arrived there. What nobody has may
-    /// never come.
+    /// For each node, the bytes of data that is placed on it but has not arrived. Data without any
+    /// holder is not counted, because it may never arrive.
     fn promised(&self) -> BTreeMap<NodeId, u64> {
         let lacks = |node: &NodeId, blob: &Blob| {
             self.hosts.get(*node).is_some_and(|host| !host.holds(&blob.digest))

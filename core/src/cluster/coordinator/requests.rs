@@ -1,4 +1,5 @@
-//! What people ask for: new studies, other priorities and labels, pauses and ends.
+//! Handles user requests: submitting, prioritising, labelling, pausing, cancelling and removing
+//! studies.
 
 use super::led_study::LedStudy;
 use super::{Coordinator, Ticket};
@@ -62,13 +63,13 @@ impl Coordinator {
         }
     }
 
-    /// What users want of a study is recorded at once: what follows may take a while, and another
-    /// leader may lead by then.
+    /// Records the desired state at once, because reaching it takes time and the leader may change
+    /// before then.
     pub(super) fn want_anew(&mut self, id: StudyId, wanted: Wanted, event: Event) {
         let Some(study) = self.studies.get_mut(id).filter(|study| study.engine().is_some()) else {
             return;
         };
-        // What is cancelled stays so.
+        // Cancellation is final.
         if study.wanted == Wanted::Cancelled {
             return;
         }
@@ -79,7 +80,7 @@ impl Coordinator {
         self.tell(id, event);
     }
 
-    /// Goes on with what an earlier leader was asked for.
+    /// Reapplies a desired state that was requested before the study was activated.
     pub(super) fn want(&mut self, id: StudyId, wanted: Wanted) {
         let Some(study) = self.studies.get_mut(id) else { return };
         study.wanted = wanted;

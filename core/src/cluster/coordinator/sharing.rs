@@ -1,4 +1,5 @@
-//! The studies share the slots: who may start how many units, and who runs what where.
+//! Shares the slots among studies: how many units each may start, and which study occupies each
+//! slot.
 
 use super::Coordinator;
 use super::led_study::LedStudy;
@@ -9,8 +10,8 @@ use crate::ids::{NodeId, SlotId};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Coordinator {
-    /// Shares the slots: first each study up to its share, those that have least of theirs first,
-    /// then whatever is left to whoever can use it.
+    /// Allocates slots in two passes. First each study fills its fair share, starting with those
+    /// furthest below it. Then the remaining slots go to any study that can use them.
     pub(super) fn share_slots(&mut self) {
         let live = self.studies.live_ids();
         if let [only] = live[..] {
@@ -39,8 +40,8 @@ impl Coordinator {
         order.into_iter().for_each(|id| self.offer_slots(id, Bounds::default(), awaited));
     }
 
-    /// If other studies' trials leave no node enough resources: one on which they must start no
-    /// more, or small requests would starve a large one.
+    /// If other studies' trials leave no node with enough resources for this one, picks a node on
+    /// which they must start no more. Otherwise small requests would starve a large one.
     fn awaited_node(&self, id: StudyId) -> Option<NodeId> {
         let (request, mut first) = (self.studies.get(id)?.request()?, None);
         for (node, host) in self.hosts.iter().filter(|(_, host)| !host.draining && host.slots > 0) {
@@ -59,7 +60,8 @@ impl Coordinator {
     }
 
     fn offer_slots(&mut self, id: StudyId, mut bounds: Bounds, awaited: Option<(StudyId, NodeId)>) {
-        // Of all studies together one at a time: else one would be blamed for another's.
+        // Only one suspect unit runs at a time across all studies, or one could be blamed for
+        // another's crash.
         let runs_suspect = |study: &LedStudy| study.engine().is_some_and(Engine::runs_suspect);
         bounds.suspects =
             !self.studies.live().any(|(other, study)| other != id && runs_suspect(study));
@@ -98,9 +100,9 @@ impl Coordinator {
         self.studies.live_ids().into_iter().for_each(|id| self.tell(id, event.clone()));
     }
 
-    /// Hands an event to a study. What follows from it is started when the slots are shared.
+    /// Passes an event to a study's engine. New units start only later, when the slots are shared.
     pub(super) fn tell(&mut self, id: StudyId, mut event: Event) {
-        // What waits on a slot behind another study's unit is not taken over: its result counts.
+        // Do not adopt a unit that is queued behind another study's unit. Its result still counts.
         if let Event::UnitRunning(attempt) = &event
             && self.slots.get(&attempt.slot).is_some_and(|other| *other != id)
         {
@@ -117,7 +119,7 @@ impl Coordinator {
         self.collect(id);
     }
 
-    /// Tells the other studies which slots this one has taken or left.
+    /// Tells the other studies which slots this one has taken or freed.
     pub(super) fn note_slots(&mut self, id: StudyId) {
         let Some(engine) = self.studies.engine_mut(id) else { return };
         for slot in engine.take_changed_slots() {
@@ -134,7 +136,7 @@ impl Coordinator {
         }
     }
 
-    /// Tells a study that has just begun which slots the others have.
+    /// Tells a newly activated study which slots the others occupy.
     pub(super) fn tell_taken_slots(&mut self, id: StudyId) {
         let Some(engine) = self.studies.engine_mut(id) else { return };
         self.slots.keys().for_each(|slot| engine.slot_taken(*slot, true, self.now));

@@ -1,5 +1,5 @@
-//! All studies that the cluster has, without those that were removed. What the leader does goes through those under way, which
-//! are few; of the others it counts what they keep.
+//! All studies that were not removed. The leader iterates only over the live ones, which are few.
+//! For ended studies it keeps reference counts of their blobs.
 
 use super::led_study::LedStudy;
 use crate::cluster::record::StudyId;
@@ -7,13 +7,13 @@ use crate::engine::Engine;
 use crate::ids::Digest;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The studies by number.
+/// The studies by id.
 #[derive(Default)]
 pub(super) struct Studies {
     all: BTreeMap<StudyId, LedStudy>,
     next: StudyId,
     live: BTreeSet<StudyId>,
-    /// How many studies that are over keep a blob.
+    /// For each blob, how many ended studies retain it.
     kept: BTreeMap<Digest, u32>,
 }
 
@@ -28,12 +28,12 @@ impl Studies {
         self.skip_to(StudyId(id.0 + 1));
     }
 
-    /// The number of the next study.
+    /// The id of the next study.
     pub(super) fn next(&self) -> StudyId {
         self.next
     }
 
-    /// Numbers before this one were given already.
+    /// Marks all ids before `next` as used.
     pub(super) fn skip_to(&mut self, next: StudyId) {
         self.next = self.next.max(next);
     }
@@ -42,7 +42,7 @@ impl Studies {
         kept.into_iter().for_each(|blob| *self.kept.entry(blob).or_default() += 1);
     }
 
-    /// Lets the engine of a study go if that is over.
+    /// Drops a study's engine if the study has ended.
     pub(super) fn retire(&mut self, id: StudyId) {
         if let Some(study) = self.all.get_mut(&id)
             && study.retire()
@@ -53,7 +53,7 @@ impl Studies {
         }
     }
 
-    /// Forgets a study that is over. `None` if it is under way, or removed already.
+    /// Removes an ended study. `None` if it is live or already removed.
     pub(super) fn remove(&mut self, id: StudyId) -> Option<LedStudy> {
         if self.live.contains(&id) {
             return None;
@@ -70,7 +70,7 @@ impl Studies {
         Some(study)
     }
 
-    /// Takes out a live study, without its engine, to be led again.
+    /// Takes out a live study, without its engine, to be activated again.
     pub(super) fn take_live(&mut self, id: StudyId) -> Option<LedStudy> {
         let mut study = self.all.remove(&self.live.take(&id)?)?;
         study.drop_engine();
@@ -89,17 +89,15 @@ impl Studies {
         self.all.iter().map(|(id, study)| (*id, study))
     }
 
-    /// The numbers of those under way.
     pub(super) fn live_ids(&self) -> Vec<StudyId> {
         self.live.iter().copied().collect()
     }
 
-    /// Those under way.
+    /// The studies that have an engine.
     pub(super) fn live(&self) -> impl Iterator<Item = (StudyId, &LedStudy)> {
         self.live.iter().filter_map(|id| Some((*id, self.all.get(id)?)))
     }
 
-    /// The study of this number, if it is under way.
     pub(super) fn live_one(&self, id: StudyId) -> Option<&LedStudy> {
         self.all.get(&id).filter(|_| self.live.contains(&id))
     }

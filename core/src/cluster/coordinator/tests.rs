@@ -1,4 +1,4 @@
-//! A coordinator among simulated nodes that compute at once or die: what it promises.
+//! Tests the coordinator against fake nodes that finish units instantly or die.
 
 mod causes;
 mod classes;
@@ -18,7 +18,7 @@ use crate::study::Phase;
 use crate::testing::creation;
 use std::collections::BTreeMap;
 
-/// A node's disk, and the units that it has been ordered to run.
+/// A node's disk and its assigned units.
 #[derive(Default)]
 struct Fake {
     boot: u64,
@@ -37,9 +37,9 @@ struct World {
     nodes: BTreeMap<NodeId, Fake>,
     random: u64,
     copies: u64,
-    /// Orders that a test has not answered yet.
+    /// Download commands that the test has not responded to yet.
     downloads: Vec<(NodeId, Digest)>,
-    /// Blobs that have come to nodes so far.
+    /// The last stamp issued for a blob arrival.
     stamps: u64,
     units: BTreeMap<(StudyId, NodeId), u32>,
 }
@@ -77,7 +77,7 @@ impl World {
         self.obey();
     }
 
-    /// What a node tells that has got a blob, now or again.
+    /// The event for a blob's arrival on a node, with a fresh stamp.
     fn arrival(&mut self, node: NodeId, blob: Digest) -> ClusterEvent {
         self.stamps += 1;
         ClusterEvent::Arrived { node, blob, stamp: Stamp(self.stamps) }
@@ -120,7 +120,7 @@ impl World {
         self.tell(ClusterEvent::NodeLeft { node: id, boot });
     }
 
-    /// Submits a study of this name; its data is brought to where it is placed first.
+    /// Submits a study after uploading each data blob to its first holder.
     fn submit(&mut self, name: &str, trials: u32, partitions: u32, priority: u32) -> StudyId {
         let mut creation = creation(trials, 2, partitions);
         creation.spec.name = name.to_owned();
@@ -188,7 +188,7 @@ impl World {
         assert_eq!(self.coordinator.violation(), None);
     }
 
-    /// One node finishes one unit; false if none has any.
+    /// Lets one node finish one unit. If all are idle, advances time and returns false.
     fn step(&mut self) -> bool {
         self.now += 10;
         let busy: Vec<NodeId> = {
@@ -232,7 +232,7 @@ impl World {
     }
 }
 
-/// The final states of a study, undisturbed on one node.
+/// The final checkpoints of a fault-free study on one node.
 fn undisturbed(trials: u32, partitions: u32) -> Vec<Option<Digest>> {
     let mut world = World::new(1);
     let study = world.submit("alone", trials, partitions, PRIORITY);

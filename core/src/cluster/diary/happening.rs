@@ -1,7 +1,7 @@
 //! The kinds of entries in the event log, and the text of each.
 //!
-//! To add something that can happen: a variant of [`Happening`], its word in [`Happening::kind`],
-//! its sentence in [`fmt::Display`], and what older releases read in `Happening::stand_in`.
+//! To add an event kind: add a variant of [`Happening`], its identifier in [`Happening::kind`], its
+//! text in [`fmt::Display`], and what older releases read in [`Happening::stand_in`].
 
 use crate::cluster::user::Rights;
 use crate::ids::{NodeId, Term};
@@ -9,41 +9,41 @@ use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Why a node is gone.
+/// Why a node left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Absence {
-    /// It was asked to leave, and has handed over.
+    /// It was drained and has handed over its work.
     #[n(0)]
     Drained,
-    /// Its machine refuses connections: the process has ended.
+    /// Its host refuses connections, so the process has exited.
     #[n(1)]
     Ended,
-    /// Nothing was heard of it for too long.
+    /// It was unresponsive for too long.
     #[n(2)]
     Silent,
-    /// Another node has come under its number.
+    /// Another node has joined with its id.
     #[n(3)]
     Replaced,
 }
 
-/// How a member of the journal has changed.
+/// A change of a member's role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum MemberChange {
-    /// It votes from now on.
+    /// It became a voter.
     #[n(0)]
     Promoted,
-    /// It votes no more.
+    /// It is no longer a voter.
     #[n(1)]
     Demoted,
-    /// It is no member any more.
+    /// It is no longer a member.
     #[n(2)]
     Removed,
 }
 
-/// What can stand in the diary, in the past tense. Names are those of that time.
+/// An event in the event log. Names are recorded as they were at the time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub enum Happening {
-    /// A node has come, or has started anew.
+    /// A node joined or restarted.
     #[n(0)]
     NodeJoined {
         /// Its number.
@@ -56,7 +56,7 @@ pub enum Happening {
         #[n(2)]
         name: String,
     },
-    /// A node has gone.
+    /// A node left.
     #[n(1)]
     NodeLeft {
         /// Its number.
@@ -68,41 +68,37 @@ pub enum Happening {
         /// Its name.
         #[n(2)]
         name: String,
-        /// Why.
         #[n(3)]
         why: Absence,
     },
-    /// Somebody asked a node to leave.
+    /// A user asked a node to drain.
     #[n(2)]
     NodeDrained {
         /// Its name.
         #[n(0)]
         name: String,
     },
-    /// A node began to lead.
+    /// A node became the leader.
     #[n(3)]
     LeaderElected {
         /// Its number.
         #[n(0)]
         node: NodeId,
-        /// Its name.
         #[n(1)]
         name: String,
-        /// Its term.
         #[n(2)]
         term: Term,
     },
-    /// A member of the journal has changed.
+    /// A member was promoted, demoted or removed.
     #[n(4)]
     MemberChanged {
         /// Its name.
         #[n(0)]
         name: String,
-        /// How.
         #[n(1)]
         change: MemberChange,
     },
-    /// The data of a study has got other places: a holder is gone, or there are new nodes.
+    /// A study's data placement changed, because a holder left or nodes joined.
     #[n(5)]
     DataMoved {
         /// The study's name.
@@ -116,86 +112,84 @@ pub enum Happening {
         #[n(0)]
         study: String,
     },
-    /// Somebody paused a study.
+    /// A user paused a study.
     #[n(7)]
     StudyPaused {
         /// Its name.
         #[n(0)]
         study: String,
     },
-    /// Somebody let a study go on.
+    /// A user resumed a study.
     #[n(8)]
     StudyResumed {
         /// Its name.
         #[n(0)]
         study: String,
     },
-    /// Somebody gave a study another budget.
+    /// A user changed a study's budget.
     #[n(9)]
     StudyExtended {
         /// Its name.
         #[n(0)]
         study: String,
     },
-    /// Somebody cancelled a study.
+    /// A user cancelled a study.
     #[n(10)]
     StudyCancelled {
         /// Its name.
         #[n(0)]
         study: String,
     },
-    /// Somebody gave a study another priority.
+    /// A user changed a study's priority.
     #[n(11)]
     StudyPrioritised {
         /// Its name.
         #[n(0)]
         study: String,
-        /// The priority.
         #[n(1)]
         priority: u32,
     },
-    /// Somebody deleted a study.
+    /// A user deleted a study.
     #[n(12)]
     StudyDeleted {
         /// Its name.
         #[n(0)]
         study: String,
     },
-    /// Somebody may use the cluster from a browser, or may no more.
+    /// A dashboard user was added, changed or removed.
     #[n(13)]
     UserChanged {
-        /// The name.
         #[n(0)]
         name: String,
-        /// `None` for no more.
+        /// The user's role; `None` if the user was removed.
         #[n(1)]
         rights: Option<Rights>,
     },
-    /// The address that a study names could not be told of it.
+    /// A study's webhook notification failed.
     #[n(14)]
     StudyNotTold {
         /// Its name.
         #[n(0)]
         study: String,
-        /// Why.
+        /// The error.
         #[n(1)]
         why: String,
     },
-    /// Somebody gave a study a configuration to try.
+    /// A user enqueued a configuration.
     #[n(15)]
     StudyEnqueued {
         /// Its name.
         #[n(0)]
         study: String,
     },
-    /// Somebody changed what is said of a study.
+    /// A user changed a study's label.
     #[n(16)]
     StudyLabelled {
         /// Its name.
         #[n(0)]
         study: String,
     },
-    /// A node fails a study where others succeed, and gets no more of its units.
+    /// A study's units fail on this node but succeed on others, so it gets no more of them.
     #[n(17)]
     NodeQuarantined {
         /// The study's name.
@@ -218,7 +212,7 @@ pub enum Happening {
         #[n(1)]
         name: String,
     },
-    /// A study leaves out a node for being slow.
+    /// A study excludes a node for being slow.
     #[n(19)]
     NodeSlow {
         /// The study's name.
@@ -246,7 +240,7 @@ impl Happening {
         }
     }
 
-    /// The word for it, for scripts.
+    /// A stable, machine-readable identifier.
     pub fn kind(&self) -> &'static str {
         match self {
             Happening::NodeJoined { .. } => "node-joined",
@@ -272,7 +266,7 @@ impl Happening {
         }
     }
 
-    /// The name of the node that it is about.
+    /// The name of the affected node, if any.
     pub fn node(&self) -> Option<&str> {
         match self {
             Happening::NodeJoined { name, .. }
@@ -287,7 +281,7 @@ impl Happening {
         }
     }
 
-    /// The name of the study that it is about.
+    /// The name of the affected study, if any.
     pub fn study(&self) -> Option<&str> {
         match self {
             Happening::DataMoved { study }

@@ -1,34 +1,34 @@
-//! A slot as its node knows it: what its trainer runs, what waits for that, and the last result.
+//! A node's state for one slot: the running unit, the queued unit, and the last result.
 
 use crate::cluster::record::StudyId;
 use crate::engine::{Event, Start, Try};
 use crate::ids::{Digest, Moment, Stamp};
 use std::time::Duration;
 
-/// What the trainer computes.
+/// The unit that the trainer is running.
 #[derive(Debug, Clone, Copy)]
 struct Running {
     study: StudyId,
     attempt: Try,
-    /// How long it may make no progress.
+    /// How long it may run without progress.
     patience_millis: u64,
-    /// Batches done, and when the last one was.
+    /// The number of completed batches.
     batches: u64,
     progress: Moment,
 }
 
-/// The newest order, until it is begun.
+/// The most recently assigned unit, until it starts.
 #[derive(Debug, Clone)]
 pub(super) struct Next {
     pub(super) study: StudyId,
     pub(super) start: Box<Start>,
-    /// How long it may make no progress.
+    /// How long it may run without progress.
     pub(super) patience_millis: u64,
-    /// Whether everything that it needs is here.
+    /// Whether its inputs are ready.
     pub(super) ready: bool,
 }
 
-/// Something that a slot has to tell, with the stamp of the state that it made.
+/// An event to report to the leader, with the stamp of the checkpoint that the unit wrote.
 #[derive(Debug, Clone)]
 pub(super) struct Finished {
     pub(super) study: StudyId,
@@ -36,12 +36,11 @@ pub(super) struct Finished {
     pub(super) stamp: Option<Stamp>,
 }
 
-/// A slot.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Slot {
     running: Option<Running>,
     next: Option<Next>,
-    /// The last result, until a newer order shows that it arrived.
+    /// The last result, until a newer unit shows that the leader received it.
     finished: Option<Finished>,
     /// A unit may have left its process waiting here.
     has_resident: bool,
@@ -52,8 +51,9 @@ impl Slot {
         self.running.is_some() || self.next.is_some()
     }
 
-    /// Takes an order; false for one that is not newer than what runs or waits. The newer fence
-    /// counts, and of two studies, whose fences have nothing in common, the later order.
+    /// Queues a unit. Returns false if it is not newer than the running or queued one. Within a
+    /// study the higher fence wins. Fences of different studies are not comparable, so the later
+    /// command wins.
     pub(super) fn order(&mut self, order: Next) -> bool {
         let waits = self.next.as_ref().map(|next| (next.study, next.start.attempt.fence));
         let newest = waits.or(self.running.map(|it| (it.study, it.attempt.fence)));
@@ -65,25 +65,25 @@ impl Slot {
         true
     }
 
-    /// Whether this try waits to be begun.
+    /// Whether this attempt is queued.
     pub(super) fn waits(&self, study: StudyId, attempt: &Try) -> bool {
         let next = self.next.as_ref();
         next.is_some_and(|next| next.study == study && next.start.attempt == *attempt)
     }
 
-    /// Whether the trainer computes this try.
+    /// Whether this attempt is running.
     pub(super) fn runs(&self, study: StudyId, attempt: &Try) -> bool {
         self.running.is_some_and(|it| it.study == study && it.attempt == *attempt)
     }
 
-    /// What waits has everything that it needs.
+    /// Marks the queued unit's inputs as ready.
     pub(super) fn set_ready(&mut self) {
         if let Some(next) = &mut self.next {
             next.ready = true;
         }
     }
 
-    /// Begins what waits, if it can be begun.
+    /// Starts the queued unit, if it is ready and the slot is idle.
     pub(super) fn run_next(&mut self, now: Moment) -> Option<(StudyId, Box<Start>)> {
         let Next { study, start, patience_millis, .. } =
             self.next.take_if(|next| next.ready && self.running.is_none())?;
@@ -92,8 +92,8 @@ impl Slot {
         Some((study, start))
     }
 
-    /// A try is over; false if it is not one of this slot any more. Its result is remembered unless
-    /// a newer order waits.
+    /// Ends an attempt. Returns false if it no longer belongs to this slot. Its result is kept
+    /// unless a newer unit is queued.
     pub(super) fn end(&mut self, attempt: &Try, result: Finished) -> bool {
         if self.waits(result.study, attempt) {
             self.next = None;
@@ -111,7 +111,7 @@ impl Slot {
         true
     }
 
-    /// If this try is the last result, it no longer holds the slot; whether it did.
+    /// If this attempt is the last result, it stops holding the slot. Returns whether it held it.
     pub(super) fn release(&mut self, study: StudyId, attempt: &Try) -> bool {
         match self.finished.as_mut().filter(|it| it.study == study).map(|it| &mut it.event) {
             Some(Event::UnitFinished(last, output)) if last == attempt => {
@@ -125,8 +125,8 @@ impl Slot {
         std::mem::take(&mut self.has_resident)
     }
 
-    /// Looks whether the unit gets on, of which so many batches are done. One that has made no
-    /// progress for too long is given up: which one, and why.
+    /// Updates the running unit's progress. If it has made none within its timeout, returns the
+    /// unit and an error message.
     pub(super) fn watch(&mut self, now: Moment, batches: u64) -> Option<(StudyId, Try, String)> {
         let running = self.running.as_mut()?;
         if batches != running.batches {
@@ -141,14 +141,14 @@ impl Slot {
         Some((running.study, running.attempt, why))
     }
 
-    /// A blob is about to be removed that the last result may have made.
+    /// Clears the last result's stamp if its checkpoint is about to be removed.
     pub(super) fn removed(&mut self, blob: &Digest, stamp: Stamp) {
         if let Some(finished) = self.finished.as_mut().filter(|it| it.event.made() == Some(*blob)) {
             finished.stamp = finished.stamp.filter(|made| *made > stamp);
         }
     }
 
-    /// What runs or waits, and the last result.
+    /// The running unit, the queued unit, and the last result.
     pub(super) fn at_hand(&self) -> impl Iterator<Item = Finished> {
         let running = self.running.map(|it| (it.study, it.attempt));
         let next = self.next.as_ref().map(|next| (next.study, next.start.attempt));

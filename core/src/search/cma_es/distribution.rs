@@ -1,5 +1,4 @@
-//! The normal distribution that trials are drawn from, and how it follows the best of them. Names of
-//! the rates are those of the tutorial.
+//! The CMA-ES search distribution and its update. Symbols follow Hansen's tutorial.
 
 use crate::random::Random;
 use crate::search::FIRST;
@@ -7,35 +6,36 @@ use crate::search::linear::{Triangle, add, dot};
 use crate::seed::Seed;
 use crate::space::{Domain, Point};
 
-/// The first deviation, as a share of the cube.
+/// The initial step size, relative to the unit cube.
 const STEP: f64 = 0.15;
-/// A distribution so narrow has nothing more to find.
+/// The standard deviation below which the distribution has converged.
 const NARROW: f64 = 1e-7;
-/// Steps are no shorter, so that widths in steps stay finite.
+/// The minimum step size, so that widths in units of sigma stay finite.
 const STEP_MIN: f64 = 1e-9;
-/// More of them are not drawn at once.
+/// Caps the population's growth over restarts.
 const POPULATION_MAX: usize = 1000;
 
-/// A normal distribution that learns.
+/// The search distribution N(mean, sigma² C).
 #[derive(Debug, Clone)]
 pub(super) struct Distribution {
     mean: Point,
     step: f64,
     covariance: Triangle,
     factor: Triangle,
-    /// Where the mean went lately: without the covariance, and with it.
+    /// The evolution paths p_sigma and p_c.
     paths: (Vec<f64>, Vec<f64>),
     generation: i32,
     rates: Rates,
-    /// The least deviation of each parameter: that of one of few values is wide enough to leave them.
+    /// Each parameter's minimum standard deviation. For a discrete one it is wide enough to reach
+    /// neighbouring values.
     least: Vec<f64>,
 }
 
-/// How fast it learns, by the number of parameters and the population.
+/// The strategy parameters, which depend on the dimension and the population size.
 #[derive(Debug, Clone)]
 struct Rates {
     population: usize,
-    /// Of the better half of a generation.
+    /// The recombination weights of the better half of a generation.
     weights: Vec<f64>,
     mass: f64,
     c_sigma: f64,
@@ -72,8 +72,8 @@ impl Rates {
 }
 
 impl Distribution {
-    /// The one that a search over these domains begins with, after some points that were not drawn
-    /// from it, the best first: it lies between the better half of them.
+    /// The initial distribution, centred on the weighted mean of the better half of the initial
+    /// design. `ranked` is best first.
     pub(super) fn first(domains: &[&Domain], ranked: &[&[f64]]) -> Self {
         let least = |domain: &&Domain| domain.values_len().map_or(0.0, |len| 0.25 / len as f64);
         let population = 4 + (3.0 * libm::log(domains.len() as f64)) as usize;
@@ -107,7 +107,7 @@ impl Distribution {
         }
     }
 
-    /// Another one elsewhere with twice the population, after so many.
+    /// Restarts at a random mean with twice the population, after `runs` runs.
     pub(super) fn next(self, seed: u64, runs: u32) -> Self {
         let seed = Seed::of_study(seed).child("cma-es").child(&runs.to_string());
         let mut dice: Random = seed.into();
@@ -115,12 +115,12 @@ impl Distribution {
         Self::at(mean, (2 * self.rates.population).min(POPULATION_MAX), self.least)
     }
 
-    /// So many trials are a generation.
+    /// The number of trials in a generation.
     pub(super) fn population(&self) -> usize {
         self.rates.population
     }
 
-    /// A point of the unit cube. What falls outside is reflected.
+    /// Samples a point, reflecting it at the bounds of the unit cube.
     pub(super) fn draw(&self, dice: &mut Random) -> Point {
         let normal: Vec<f64> = self.mean.iter().map(|_| dice.normal()).collect();
         let mut point = self.mean.clone();
@@ -129,7 +129,7 @@ impl Distribution {
         point
     }
 
-    /// Whether no parameter of endless values has room left, if there are such parameters.
+    /// Whether there are continuous parameters and all of them have converged.
     pub(super) fn is_narrow(&self) -> bool {
         let mut endless =
             self.least.iter().zip(self.factor.rows()).filter(|(least, _)| **least == 0.0);
@@ -137,7 +137,7 @@ impl Distribution {
         self.least.contains(&0.0) && endless.all(|(_, row)| is_narrow(row))
     }
 
-    /// Follows the points of a generation, the best first; those that failed are not among them.
+    /// Updates the distribution from a generation's points, best first, excluding failed trials.
     pub(super) fn learn(&mut self, ranked: &[&[f64]]) {
         let best = ranked.iter().take(self.rates.weights.len());
         let ways: Vec<Vec<f64>> = best.map(|point| self.way_to(point)).collect();
@@ -156,10 +156,11 @@ impl Distribution {
         self.step = (self.step * libm::exp(growth.min(1.0))).clamp(STEP_MIN, 1.0);
     }
 
-    /// From the mean to a point, in steps. What was not drawn from this distribution may be far away
-    /// and counts as nearer (Hansen, "Injecting external solutions into CMA-ES", 2011). A parameter
-    /// that is not there is a deviation above the mean in one generation and below it in the next:
-    /// that moves the mean to and fro and keeps the distribution wide.
+    /// The step y from the mean to a point, in units of sigma. A point that was not sampled from
+    /// this distribution may be far away, so its step is clipped (Hansen, "Injecting external
+    /// solutions into CMA-ES", 2011). An inactive parameter counts as one standard deviation above
+    /// and below the mean in alternate generations, which leaves the mean in place and keeps the
+    /// distribution wide.
     fn way_to(&self, point: &[f64]) -> Vec<f64> {
         let n = self.mean.len() as f64;
         let mut way: Vec<f64> =
@@ -177,7 +178,8 @@ impl Distribution {
         way
     }
 
-    /// Moves the paths. False while the mean moves so fast that the step must grow first.
+    /// Updates the evolution paths. Returns h_sigma: false while the mean moves so fast that the
+    /// step size must grow first.
     fn follow(&mut self, way: &[f64]) -> bool {
         let Rates { mass, c_sigma, c_c, .. } = self.rates;
         let n = self.mean.len() as f64;
@@ -194,7 +196,7 @@ impl Distribution {
         is_steady
     }
 
-    /// Turns the distribution to where the mean and the best points went.
+    /// The rank-one and rank-mu updates of the covariance matrix.
     fn turn(&mut self, ways: &[Vec<f64>], is_steady: bool) {
         let Rates { c_1, c_mu, c_c, .. } = self.rates;
         let lost = if is_steady { 0.0 } else { c_1 * c_c * (2.0 - c_c) };

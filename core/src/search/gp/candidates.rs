@@ -1,4 +1,5 @@
-//! Where the best proposal lies: many points are compared, and the best of them improved.
+//! Maximises the acquisition function: scores many random candidates, then refines the best with
+//! L-BFGS and discrete local search.
 
 use super::known::Knowledge;
 use super::minimise::Minimise;
@@ -8,22 +9,22 @@ use crate::search::Ask;
 use crate::search::seen::Seen;
 use crate::space::{Domain, Point};
 
-/// So many points are drawn from the whole space.
+/// The number of candidates drawn uniformly from the whole space.
 const SPREAD: usize = 200;
-/// So many are drawn near the best trials.
+/// The number of candidates drawn near the best trials.
 const NEAR: usize = 200;
-/// So many trials are the best.
+/// How many of the best trials get local candidates.
 const GOOD: usize = 5;
-/// So many of the points drawn are improved.
+/// How many of the best candidates are refined.
 const STARTS: usize = 4;
-/// So often each of them is, at most.
+/// The maximum number of refinement rounds for each.
 const ROUNDS: usize = 3;
-/// Parameters of more values are searched like those of endless ones.
+/// Discrete parameters with more values than this are optimised as continuous ones.
 const FEW: u64 = 50;
-/// So many categories are tried at once.
+/// The most categories tried in one round.
 const CATEGORIES: u64 = 16;
 
-/// A search for the point of the highest score.
+/// A search for the point with the highest acquisition value.
 pub(super) struct Candidates<'a> {
     ask: &'a Ask<'a>,
     scores: &'a Scores,
@@ -34,9 +35,9 @@ pub(super) struct Candidates<'a> {
     dice: Random,
 }
 
-/// A point and its score.
+/// A point and its acquisition value.
 pub(super) struct Scored {
-    /// Parameters that are not there have a place too.
+    /// Inactive parameters have a coordinate too.
     pub(super) point: Point,
     pub(super) score: f64,
 }
@@ -59,7 +60,7 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    /// The best of some points drawn from the whole space, if it was not proposed before.
+    /// The best of the global samples, unless it has been proposed before.
     pub(super) fn drawn(mut self) -> Option<Scored> {
         let drawn = (0..SPREAD).filter_map(|at| self.draw(at));
         let best = drawn.max_by(|a, b| a.score.total_cmp(&b.score));
@@ -89,7 +90,7 @@ impl<'a> Candidates<'a> {
         self.score(point)
     }
 
-    /// Moves some coordinates of a point, sometimes far and sometimes a little.
+    /// Perturbs some coordinates of a point, at a log-uniform random scale.
     fn near(&mut self, good: &Point) -> Point {
         let distance = 0.5 * libm::exp(-7.0 * self.dice.real());
         let share = if self.dice.chance(0.5) { 1.0 } else { 0.3 };
@@ -110,7 +111,8 @@ impl<'a> Candidates<'a> {
         good.iter().zip(&self.domains).map(moved).collect()
     }
 
-    /// The point as the process knows points.
+    /// The point in the GP's input space: snapped, and with full fidelity if epochs are a
+    /// coordinate.
     fn modelled(&self, point: &[f64]) -> Point {
         let mut settled = self.ask.settled(point);
         settled.extend(self.has_epochs.then_some(1.0));
@@ -141,7 +143,7 @@ impl<'a> Candidates<'a> {
         self.score(point).filter(|new| new.score > old.score).unwrap_or(old)
     }
 
-    /// Moves along the slope in the parameters of many values.
+    /// Optimises the continuous coordinates with L-BFGS.
     fn slide(&self, start: Scored) -> Scored {
         let (mut point, mut modelled) = (start.point.clone(), self.modelled(&start.point));
         let is_free = |at: &usize| {
@@ -170,7 +172,7 @@ impl<'a> Candidates<'a> {
         self.better(start, point)
     }
 
-    /// Tries other values of the parameters of few, one after the other.
+    /// Tries other values of each discrete parameter in turn.
     fn swap(&mut self, mut best: Scored) -> Scored {
         for at in 0..best.point.len() {
             for other in self.others(at, best.point[at]) {
@@ -182,7 +184,7 @@ impl<'a> Candidates<'a> {
         best
     }
 
-    /// Places of other values of a parameter.
+    /// The coordinates of a parameter's neighbouring values.
     fn others(&mut self, at: usize, here: f64) -> Vec<f64> {
         let domain = self.domains[at];
         let Some(len) = domain.values_len() else { return Vec::new() };

@@ -1,5 +1,5 @@
-//! What a Gaussian process learns from results: length scales, noise, and how outputs are bent so that
-//! the process describes them best.
+//! Fits the GP's hyperparameters by maximum a posteriori estimation: ARD length scales, noise and
+//! output warping.
 
 use super::kernel::{Axis, matern};
 use super::known::Known;
@@ -7,28 +7,28 @@ use super::minimise::{Minimise, Slope};
 use super::warp::Warp;
 use crate::search::linear::{Triangle, add, dot};
 
-/// What was learned.
+/// The GP's hyperparameters.
 #[derive(Debug, Clone)]
 pub(super) struct Settings {
     /// The inverse square of the length scale of each parameter.
     pub(super) weights: Vec<f64>,
-    /// The variance of noise as a share of that of the function.
+    /// The noise variance, relative to the signal variance.
     pub(super) noise: f64,
-    /// How outputs are bent.
+    /// The output warping.
     pub(super) warp: Warp,
 }
 
-/// Points and their outputs, ready to be fitted.
+/// The training data and prior, prepared for evaluating the marginal likelihood.
 struct Fit<'a> {
-    /// The squares of distances by parameter, one for each pair of points.
+    /// For each parameter, the squared distance of each pair of points.
     squares: Vec<Vec<f64>>,
     outputs: &'a [f64],
-    /// The most likely logarithm of a length scale before anything is known.
+    /// The prior mean of the log length scale.
     usual: f64,
     spread: f64,
 }
 
-/// A normal prior of the logarithm of a length scale.
+/// A normal prior on the log length scale.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Prior {
     /// Added to [`usual_scale`].
@@ -37,29 +37,29 @@ pub(super) struct Prior {
 }
 
 impl Prior {
-    /// That of Hvarfner et al.
+    /// The prior of Hvarfner et al.
     pub(super) const WIDE: Self = Self { shift: 0.0, spread: 1.732_050_807_568_877_2 };
     /// With few results, the wide one explains noise by short length scales, or ignores parameters.
     pub(super) const SMOOTH: Self = Self { shift: 0.7, spread: 0.7 };
 }
 
-/// The most likely logarithm of the noise, and its spread.
+/// The prior mean and standard deviation of the log noise.
 const NOISE: (f64, f64) = (-8.0, 3.0);
-/// The spread of the logarithm of the strength of the warp, which is 0 on the average.
+/// The prior standard deviation of the log warp strength, whose mean is 0.
 const WARP_SPREAD: f64 = 2.0;
-/// So many trials are learned from: each evaluation takes the cube of their number.
+/// The most trials used for fitting: each evaluation is cubic in their number.
 const TRIALS_MAX: usize = 64;
-/// So often the likelihood is evaluated.
+/// The most evaluations of the likelihood.
 const EVALUATIONS: usize = 30;
 
 impl Settings {
-    /// What is likely before anything is known of a function of so many parameters.
+    /// The prior's mode for a function with this many parameters.
     pub(super) fn usual(parameters: usize) -> Self {
         let weight = libm::exp(-2.0 * usual_scale(parameters));
         Self { weights: vec![weight; parameters], noise: libm::exp(NOISE.0), warp: Warp::new(0.0) }
     }
 
-    /// What describes these results best. Only if `is_warped` their outputs are bent as is best.
+    /// The MAP estimate for this data. The output warping is fitted only if `is_warped`.
     pub(super) fn learned(axes: &[Axis], known: &Known, is_warped: bool, prior: Prior) -> Self {
         let len = axes.len();
         if known.is_flat() {
@@ -81,8 +81,8 @@ impl Settings {
     }
 }
 
-/// The logarithm of the most likely length scale before anything is known. It grows with the number of
-/// parameters, as distances do (Hvarfner et al., "Vanilla Bayesian optimization performs great in high
+/// The default log length scale. It grows with the number of parameters, as distances do (Hvarfner
+/// et al., "Vanilla Bayesian optimization performs great in high
 /// dimensions", 2024: the mode of their prior).
 fn usual_scale(parameters: usize) -> f64 {
     std::f64::consts::SQRT_2 + 0.5 * libm::log(parameters.max(1) as f64) - 3.0
@@ -109,9 +109,9 @@ impl<'a> Fit<'a> {
 }
 
 impl Fit<'_> {
-    /// The negative logarithm of how likely these settings are after what was measured, without what
-    /// is the same for all. `settings` has the logarithms of the length scales, of the noise, and of the
-    /// strength of the warp. The mean and the variance of the process are the most likely ones.
+    /// The negative log posterior (marginal likelihood and priors) up to a constant, and its
+    /// gradient. `settings` holds the logarithms of the length scales, the noise and the warp
+    /// strength. The GP's mean and signal variance are set to their maximum-likelihood values.
     fn cost(&self, settings: &[f64]) -> Slope {
         self.try_cost(settings).unwrap_or_else(|| (f64::INFINITY, vec![0.0; settings.len()]))
     }
@@ -147,7 +147,7 @@ impl Fit<'_> {
         let stretch: f64 = self.outputs.iter().map(|output| warp.stretch(*output).0).sum();
         let mut cost = 0.5 * count * libm::log(square) + determinant - stretch;
 
-        // Weights of the derivative by each cell; both halves of the matrix count.
+        // The derivative with respect to each kernel matrix entry; both triangles count.
         let mut by_cell = factor.inverse().cells().to_vec();
         let per = count / square;
         let mut at = 0;

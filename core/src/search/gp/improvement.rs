@@ -1,11 +1,12 @@
-//! How much improvement is expected: the logarithm of the expectation, which has a slope even where
-//! the expectation itself is too small for a number (Ament et al., "Unexpected improvements to
+//! The LogEI acquisition function. Its gradient stays usable where expected improvement underflows
+//! (Ament et al., "Unexpected improvements to
 //! expected improvement for Bayesian optimization", 2023).
 
 use super::model::Expected;
 use std::f64::consts::{PI, SQRT_2};
 
-/// The logarithm of the expected improvement below `best`, and its derivatives by mean and deviation.
+/// LogEI: the log expected improvement below `best`, and its derivatives with respect to the mean
+/// and standard deviation.
 pub(super) fn log_improvement(best: f64, expected: Expected) -> (f64, (f64, f64)) {
     let Expected { mean, deviation } = expected;
     let depth = (best - mean) / deviation;
@@ -13,7 +14,7 @@ pub(super) fn log_improvement(best: f64, expected: Expected) -> (f64, (f64, f64)
     (log + libm::log(deviation), (-share / deviation, (1.0 - share * depth) / deviation))
 }
 
-/// The logarithm of φ(z) + z Φ(z), the expected excess of a normal number over -z, and its derivative.
+/// log h(z) with h(z) = φ(z) + z Φ(z), and its derivative.
 fn log_gain(z: f64) -> (f64, f64) {
     let log_density = -0.5 * z * z - 0.5 * libm::log(2.0 * PI);
     if z > 0.0 {
@@ -25,7 +26,7 @@ fn log_gain(z: f64) -> (f64, f64) {
     (log_density + libm::log(rest), tail / rest)
 }
 
-/// Of t ≥ 0: the share (1 - Φ(t)) / φ(t), called Mills' ratio, and 1 - t times it.
+/// For t ≥ 0: Mills' ratio (1 - Φ(t)) / φ(t), and 1 - t times it.
 fn tail(t: f64) -> (f64, f64) {
     if t > 25.0 {
         let square = 1.0 / (t * t);
@@ -36,7 +37,7 @@ fn tail(t: f64) -> (f64, f64) {
     (ratio, 1.0 - t * ratio)
 }
 
-/// The logarithm of the probability that a normal number is below `z`, and its derivative.
+/// log Φ(z), the log CDF of the standard normal distribution, and its derivative.
 pub(super) fn log_probability(z: f64) -> (f64, f64) {
     let log_density = -0.5 * z * z - 0.5 * libm::log(2.0 * PI);
     if z > 0.0 {

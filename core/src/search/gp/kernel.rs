@@ -1,28 +1,29 @@
-//! How alike two points are: a Matérn 5/2 kernel with a length scale for each parameter.
+//! A Matérn 5/2 kernel with a length scale for each parameter (ARD).
 //!
-//! Numbers are as far apart as they lie in the unit cube, where those of a few values are rounded
+//! Numeric parameters use their distance in the unit cube, after rounding discrete values
 //! (Garrido-Merchán & Hernández-Lobato, "Dealing with categorical and integer-valued variables in
 //! Bayesian optimization with Gaussian processes", 2020). Two different categories are 1 apart. A
-//! parameter that only one of two points has is 1 apart as well, and nothing if both lack it; so that
-//! this is a geometry, parameters with conditions lie on an arc and what is absent in its centre
+//! parameter that is active in only one of two points is also 1 apart, and 0 if it is inactive in
+//! both. To make this a metric, conditional parameters are embedded on an arc, with inactive values
+//! at its centre
 //! (Swersky et al., "Raiders of the lost architecture", 2014).
 
 use super::known::Knowledge;
 use crate::space::{Domain, Space};
 
-/// How one parameter is compared.
+/// The distance measure of one parameter.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Axis {
-    /// Numbers that every point has.
+    /// A numeric parameter that is always active.
     Line,
-    /// Numbers that some points lack.
+    /// A conditional numeric parameter, embedded on an arc.
     Arc,
-    /// One of several, none of which is nearer to one than to another.
+    /// Unordered categories, all equally far apart.
     Names,
 }
 
 impl Axis {
-    /// One for each coordinate of what is known.
+    /// One axis for each coordinate of the training data.
     pub(super) fn of(space: &Space, knowledge: &Knowledge) -> Vec<Self> {
         let ended = &knowledge.faults.points;
         let axis = |(at, (name, domain)): (usize, (&String, &Domain))| {
@@ -38,7 +39,7 @@ impl Axis {
         space.domains.iter().enumerate().map(axis).chain(epochs).collect()
     }
 
-    /// The square of the distance.
+    /// The squared distance.
     pub(super) fn square(self, a: f64, b: f64) -> f64 {
         match self {
             _ if a == b => 0.0,
@@ -52,7 +53,7 @@ impl Axis {
         }
     }
 
-    /// How the square of the distance grows with `a`.
+    /// The derivative of the squared distance with respect to `a`.
     pub(super) fn slope(self, a: f64, b: f64) -> f64 {
         match self {
             Axis::Line => 2.0 * (a - b),
@@ -62,7 +63,7 @@ impl Axis {
     }
 }
 
-/// The kernel at the square of a scaled distance, and its derivative by that square.
+/// The Matérn 5/2 kernel at a squared scaled distance, and its derivative with respect to that.
 pub(super) fn matern(square: f64) -> (f64, f64) {
     let far = libm::sqrt(5.0 * square);
     let fall = libm::exp(-far);

@@ -1,38 +1,38 @@
-//! What a Gaussian process is told of the trials before: a limited number of points, each with one
-//! output or two.
+//! The GP's training data: a bounded selection of earlier trials, with their costs and
+//! infeasibility.
 
 use super::outputs::{faults, outputs, weighed};
 use crate::search::{Ask, History, Measured, Outcome};
 use crate::space::Point;
 
-/// So many trials are looked at: the time of a proposal grows with the square of their number.
+/// The most trials used: a proposal's time is quadratic in their number.
 const TRIALS_MAX: usize = 120;
-/// So many trials under way are allowed for, the newest ones.
+/// The most pending trials taken into account, newest first.
 const PENDING_MAX: usize = 50;
 
 /// Points and their outputs.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Known {
-    /// The points, those that matter most first.
+    /// The points, most important first.
     pub(super) points: Vec<Point>,
     /// An output for each of them.
     pub(super) outputs: Vec<f64>,
 }
 
-/// What is known of the trials that matter.
+/// The selected trials, as training data for the objective and feasibility models.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Knowledge {
-    /// What was measured: 0 for the best result and 1 for the middle one.
+    /// Normalised costs: 0 for the best result and 1 for the median.
     pub(super) costs: Known,
-    /// Whether the measured points keep the limits.
+    /// Whether each measured point satisfies the study's limits.
     pub(super) usable: Vec<bool>,
-    /// 0 for trials that can be used, 1 for those that failed, in between for broken limits.
+    /// 0 for feasible trials, 1 for failed ones, and in between for violated limits.
     pub(super) faults: Known,
     /// Trials that failed.
     pub(super) failed: Vec<Point>,
-    /// Trials under way.
+    /// Trials without a result yet.
     pub(super) pending: Vec<Point>,
-    /// Whether points have one more coordinate: how long was trained, 1 for the longest.
+    /// Whether points have a fidelity coordinate: the epochs trained, 1 for the most.
     pub(super) has_epochs: bool,
     /// See [`History`].
     pub(super) is_legacy: bool,
@@ -53,14 +53,14 @@ impl Known {
         self.outputs.push(output);
     }
 
-    /// Whether all outputs are the same: then they teach nothing.
+    /// Whether all outputs are equal, and so carry no information.
     pub(super) fn is_flat(&self) -> bool {
         self.outputs.windows(2).all(|pair| pair[0] == pair[1])
     }
 }
 
 impl Knowledge {
-    /// Of the trials before this one.
+    /// Selects the training data from the history.
     pub(super) fn of(ask: &Ask<'_>) -> Self {
         let ended = ended(ask);
         let most = ended.iter().map(|trial| trial.epochs).max().unwrap_or(1);
@@ -88,7 +88,7 @@ impl Knowledge {
         knowledge
     }
 
-    /// The points with the least costs, the best first; those that keep the limits before all others.
+    /// The points with the lowest costs, best first; feasible ones before all others.
     pub(super) fn best(&self, count: usize) -> Vec<&Point> {
         let mut order: Vec<usize> = (0..self.usable.len()).collect();
         let costs = &self.costs.outputs;
@@ -121,14 +121,15 @@ fn ended<'a>(ask: &Ask<'a>) -> Vec<Ended<'a>> {
         }
     };
     let mut ended: Vec<Ended<'a>> = ask.history.all().filter_map(trial).collect();
-    // It would have failed however long it was trained.
+    // A failed trial would have failed at any fidelity.
     let most = ended.iter().map(|trial| trial.epochs).max().unwrap_or_default();
     ended.iter_mut().filter(|trial| trial.cost.is_none()).for_each(|trial| trial.epochs = most);
     ended
 }
 
-/// The places of the trials to look at, by turns one of the best, of the newest, and of all in even
-/// distances: they tell where to search on, what not to try again, and what the rest is like.
+/// The indices of the trials to use, taking in turn one of the best, one of the newest, and one of
+/// an evenly spaced sample. They show where to exploit, what not to repeat, and what the rest of
+/// the space is like.
 fn window(ended: &[Ended<'_>]) -> Vec<usize> {
     let mut best: Vec<usize> = (0..ended.len()).collect();
     let cost = |at: usize| ended[at].cost.unwrap_or(f64::INFINITY);

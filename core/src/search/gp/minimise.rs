@@ -1,27 +1,27 @@
-//! A minimum in a box by projected quasi-Newton steps (Nocedal & Wright, "Numerical Optimization",
-//! sections 7.2 and 16.7): a limited memory of past steps tells how the function bends, and
-//! coordinates that press against a bound stay there.
+//! Projected L-BFGS for box constraints (Nocedal & Wright, "Numerical Optimization", sections 7.2
+//! and 16.7). A limited memory of past steps approximates the curvature, and coordinates that push
+//! against a bound stay fixed.
 
 use crate::search::linear::{add, dot};
 use std::collections::VecDeque;
 
-/// So many steps are remembered.
+/// The number of curvature pairs kept.
 const MEMORY: usize = 10;
-/// So often a step is shortened before the search gives up.
+/// The most backtracking steps in one line search.
 const SHORTENED_MAX: usize = 12;
 
-/// What a function is at a point: its value and its slope.
+/// A function's value and gradient at a point.
 pub(super) type Slope = (f64, Vec<f64>);
 
-/// A bounded search.
+/// The settings of a bounded L-BFGS minimisation.
 pub(super) struct Minimise<'a> {
-    /// The box.
+    /// The lower and upper bound of each coordinate.
     pub(super) bounds: &'a [(f64, f64)],
-    /// The first step goes so far, as a share of the box.
+    /// The length of the first step, relative to the box.
     pub(super) first: f64,
-    /// So often the function is evaluated at most.
+    /// The most function evaluations.
     pub(super) evaluations: usize,
-    /// An improvement less than this ends the search.
+    /// A smaller improvement ends the search.
     pub(super) enough: f64,
 }
 
@@ -58,7 +58,8 @@ impl Minimise<'_> {
                     next = Some((there, step, found, found_slope));
                     break;
                 }
-                // The minimum of the parabola through what is known.
+                // The Armijo condition failed: backtrack to the minimum of the interpolating
+                // parabola.
                 let bent = -promised / (2.0 * (found - value - promised));
                 length *= if bent.is_finite() { bent.clamp(0.1, 0.5) } else { 0.1 };
             }
@@ -66,7 +67,7 @@ impl Minimise<'_> {
                 if memory.is_empty() {
                     break;
                 }
-                // What is remembered misleads.
+                // The curvature estimate is misleading: restart with steepest descent.
                 memory.clear();
                 continue;
             };
@@ -92,7 +93,7 @@ impl Minimise<'_> {
         point
     }
 
-    /// Where to go from here: downhill, corrected by how the function bends.
+    /// The search direction, by the L-BFGS two-loop recursion over the free coordinates.
     fn way(&self, at: &[f64], slope: &[f64], memory: &VecDeque<Past>) -> Vec<f64> {
         let free = |(at, slope, (low, high)): (&f64, &f64, &(f64, f64))| {
             !(at <= low && *slope > 0.0 || at >= high && *slope < 0.0)
@@ -135,7 +136,7 @@ impl Minimise<'_> {
 mod tests {
     use super::*;
 
-    /// Rosenbrock's valley, whose minimum is at (1, 1).
+    /// The Rosenbrock function, whose minimum is at (1, 1).
     fn valley(at: &[f64]) -> Slope {
         let (x, y) = (at[0], at[1]);
         let off = y - x * x;

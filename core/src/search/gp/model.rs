@@ -1,4 +1,4 @@
-//! A Gaussian process with settled settings: what it expects at a point, and how sure it is.
+//! The GP posterior for fixed hyperparameters: its mean and standard deviation at a point.
 
 use super::fit::Settings;
 use super::kernel::{Axis, matern};
@@ -6,21 +6,21 @@ use super::known::Known;
 use crate::search::linear::{Triangle, add, dot};
 use crate::space::Point;
 
-/// The process after what was measured and what is under way.
+/// The GP, conditioned on measured and pending points.
 pub(super) struct Model {
     axes: Vec<Axis>,
     weights: Vec<f64>,
     noise: f64,
     points: Vec<Point>,
     factor: Triangle,
-    /// The inverse of the covariance times the centred outputs. Shorter than `points`: what is under
-    /// way is expected to come out as it is expected now, and changes no expectation.
+    /// K⁻¹ (y - mean). Shorter than `points`: pending points are assumed to yield the posterior
+    /// mean, so they do not change it.
     solved: Vec<f64>,
     mean: f64,
     deviation: f64,
 }
 
-/// What is expected at a point.
+/// The posterior at a point.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Expected {
     pub(super) mean: f64,
@@ -28,7 +28,8 @@ pub(super) struct Expected {
 }
 
 impl Model {
-    /// The process after what is known. Points too near to others to be told apart are left out.
+    /// Conditions on the observations. Points that are numerically indistinguishable from others
+    /// are left out.
     pub(super) fn new(axes: &[Axis], settings: &Settings, known: &Known) -> Self {
         let mut model = Self {
             axes: axes.to_vec(),
@@ -56,8 +57,8 @@ impl Model {
         model
     }
 
-    /// Something is measured there, and nothing is known of what came of it. False if the point
-    /// cannot be told apart from others.
+    /// Conditions on a point without an output, which only lowers the variance. Returns false if it
+    /// is numerically indistinguishable from others.
     pub(super) fn add(&mut self, point: &Point) -> bool {
         let mut row: Vec<f64> = self.squares(point).map(|square| matern(square).0).collect();
         row.push(1.0 + self.noise);
@@ -75,7 +76,7 @@ impl Model {
         })
     }
 
-    /// The mean alone, which takes less time.
+    /// The posterior mean alone, which is cheaper.
     pub(super) fn mean_at(&self, point: &[f64]) -> f64 {
         let alike: Vec<f64> = self.squares(point).map(|square| matern(square).0).collect();
         self.mean + self.above_mean(&alike)
@@ -99,8 +100,8 @@ impl Model {
         dot(&alike[..self.solved.len()], &self.solved)
     }
 
-    /// What is expected at a point, and the slope of a function of it, whose derivatives by mean and
-    /// by deviation `by` gives.
+    /// The gradient at `point` of a function of the posterior. `by` returns that function's
+    /// derivatives with respect to the mean and the standard deviation.
     pub(super) fn slope_at(
         &self,
         point: &[f64],
@@ -111,7 +112,7 @@ impl Model {
         let expected = self.expected(&alike, &known);
         let (by_mean, by_deviation) = by(expected);
         let mut shares = self.factor.solve_transposed(known);
-        // The variance is 1 - alike · shares.
+        // The variance is 1 - kᵀ K⁻¹ k.
         let per = -by_deviation * self.deviation * self.deviation / expected.deviation;
         shares.iter_mut().for_each(|share| *share *= per);
         add(&mut shares, by_mean, &self.solved);

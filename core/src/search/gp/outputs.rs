@@ -1,31 +1,31 @@
-//! Results as a Gaussian process can take them: finite numbers, one for each trial, of a known size.
+//! Turns results into GP targets: one finite, normalised number for each trial.
 
 use crate::random::Random;
 
 /// No output is larger.
 const OUTPUT_MAX: f64 = 1e6;
-/// What the sum of all objectives counts beside the worst one of them.
+/// The weight rho of the sum in the augmented Chebyshev scalarisation.
 const SUM_SHARE: f64 = 0.05;
 
-/// Moves and stretches costs, so that the least is 0 and the middle one 1. Infinite ones count as the
-/// worst finite one.
+/// Normalises costs so that the lowest is 0 and the median 1. Infinite costs are clamped to the
+/// finite range.
 pub(super) fn outputs(costs: &[f64]) -> Vec<f64> {
-    // Halves, so that no difference is infinite.
+    // Halved, so that no difference overflows.
     let mut sorted: Vec<f64> =
         costs.iter().filter(|cost| cost.is_finite()).map(|c| c / 2.0).collect();
     sorted.sort_by(f64::total_cmp);
     let (Some(least), Some(most)) = (sorted.first(), sorted.last()) else {
         return vec![0.0; costs.len()];
     };
-    // Where more than half are equal the next larger one is as good as the middle.
+    // If more than half tie for the best, the next larger cost stands in for the median.
     let middle = sorted[sorted.len() / 2..].iter().find(|cost| *cost > least);
     let unit = middle.map_or(1.0, |middle| middle - least);
     let output = |cost: &f64| (((cost / 2.0).clamp(*least, *most) - least) / unit).min(OUTPUT_MAX);
     costs.iter().map(output).collect()
 }
 
-/// One cost for each list of them: that of the worst objective, each weighed by chance, so that
-/// proposals spread along the whole front (Knowles, "ParEGO", 2006).
+/// Scalarises each trial's costs with the augmented Chebyshev function and random weights, so that
+/// proposals spread along the whole Pareto front (Knowles, "ParEGO", 2006).
 pub(super) fn weighed(costs: &[&[f64]], dice: &mut Random) -> Vec<f64> {
     let objectives = costs.first().map_or(0, |costs| costs.len());
     if objectives <= 1 {
@@ -45,8 +45,7 @@ pub(super) fn weighed(costs: &[&[f64]], dice: &mut Random) -> Vec<f64> {
     weighed.into_iter().map(|(worst, all)| worst + SUM_SHARE * all).collect()
 }
 
-/// How unusable results are by how much they break the limits: 0 if they do not, from one half to 1 if
-/// they do.
+/// Maps constraint violations to infeasibility: 0 without a violation, from 0.5 to 1 with one.
 pub(super) fn faults(violations: &[f64]) -> Vec<f64> {
     let mut broken: Vec<f64> = violations.iter().copied().filter(|it| *it > 0.0).collect();
     broken.sort_by(f64::total_cmp);

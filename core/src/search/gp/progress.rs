@@ -1,7 +1,7 @@
-//! Which settings bring a trial on fastest: a Gaussian process of the progress that others made
+//! The bandit of PB2: a Gaussian process models how fast trials improve with given hyperparameters
 //! (Parker-Holder et al., "Provably efficient online hyperparameter optimization with population-based
-//! bandits", 2020). Progress depends on the settings, on how far training has come, and on how good a
-//! trial was before.
+//! bandits", 2020). Improvement depends on the hyperparameters, the epoch, and the trial's cost at
+//! the start.
 
 use super::fit::{Prior, Settings};
 use super::kernel::Axis;
@@ -11,12 +11,12 @@ use super::outputs::outputs;
 use crate::ids::Epoch;
 use crate::space::{Point, Space};
 
-/// So many of the newest stretches are looked at.
+/// The most training intervals used, newest first.
 const STRETCHES_MAX: usize = 120;
-/// How many deviations above what is expected count.
+/// The exploration weight of the confidence bound, in standard deviations.
 const BOLDNESS: f64 = 1.0;
 
-/// Stretches of training: with which settings, from where, and what came of them.
+/// Observed training intervals: their hyperparameters, starting state and change in cost.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     settings: Vec<Point>,
@@ -24,24 +24,24 @@ pub(crate) struct Progress {
     changes: Vec<f64>,
 }
 
-/// How far a trial has come.
+/// A trial's state at the start of an interval.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Standpoint {
     pub(crate) epoch: Epoch,
-    /// Less is better.
+    /// Lower is better.
     pub(crate) cost: f64,
 }
 
 impl Progress {
-    /// With these settings the cost changed by so much an epoch.
+    /// Adds an interval in which the cost changed by `change` for each epoch.
     pub(crate) fn add(&mut self, settings: &[f64], from: Standpoint, change: f64) {
         self.settings.push(settings.to_vec());
         self.from.push(from);
         self.changes.push(change);
     }
 
-    /// Which of `candidates` may bring a trial on fastest from here, while others go on from here with
-    /// the settings `under_way`. `None` if too little is known.
+    /// The index of the candidate with the best confidence bound from this start, given that other
+    /// trials start there with the hyperparameters `under_way`. `None` if there is too little data.
     pub(crate) fn most_promising(
         &self,
         space: &Space,
@@ -71,7 +71,7 @@ impl Progress {
         (0..hopes.len()).min_by(|a, b| hopes[*a].total_cmp(&hopes[*b]))
     }
 
-    /// Settings with two more coordinates: the epoch, and the place of the cost among all others.
+    /// The GP's input: the hyperparameters, the epoch, and the quantile of the starting cost.
     fn place(&self, settings: &[f64], from: Standpoint) -> Point {
         let last = self.from.iter().map(|it| it.epoch.0).max().unwrap_or(1).max(1);
         let better = self.from.iter().filter(|it| it.cost < from.cost).count();

@@ -1,4 +1,4 @@
-//! What a proposal is worth.
+//! The acquisition function: LogEI plus the log probability of feasibility.
 
 use super::fit::{Prior, Settings};
 use super::improvement::{log_improvement, log_probability};
@@ -8,34 +8,35 @@ use super::model::{Expected, Model};
 use crate::search::linear::add;
 use crate::space::Point;
 
-/// From the fault of usable trials, 0, half the way to the least one of all others.
+/// The feasibility threshold: halfway between feasible trials, 0, and the lowest infeasibility,
+/// 0.5.
 const USABLE_MAX: f64 = 0.25;
-/// Fewer results say nothing.
+/// The fewest results to fit a model to.
 const RESULTS_MIN: usize = 2;
 
 /// A failed trial counts as a result at this quantile of the costs. Otherwise a trend that leads into
 /// divergence promises more there than any probability of failure outweighs.
 const FAILED_QUANTILE: f64 = 0.8;
-/// The least noise of the model of faults, which would otherwise overshoot at their edge.
+/// The minimum noise of the feasibility model, which would otherwise overshoot at the boundary.
 const FAULT_NOISE: f64 = 0.1;
 
-/// Scores points: the logarithm of the expected improvement, times the probability that the point is
-/// usable.
+/// Constrained LogEI: the logarithm of the expected improvement times the probability of
+/// feasibility.
 pub(super) struct Scores {
-    /// Expects costs; and the least cost expected where something usable was measured or is under way.
+    /// The cost model, and the incumbent: the lowest posterior mean at a feasible or pending point.
     objective: Option<(Model, f64)>,
-    /// Expects faults, and from where on a point is not usable.
+    /// The infeasibility model, and the threshold above which a point is infeasible.
     faults: Option<(Model, f64)>,
 }
 
 impl Scores {
-    /// After what is known; `None` if that says nothing of where to search.
+    /// Fits the models; `None` if the data is uninformative.
     pub(super) fn new(axes: &[Axis], knowledge: &Knowledge) -> Option<Self> {
         let (objective, faults) = (objective(axes, knowledge), faults(axes, knowledge));
         (objective.is_some() || faults.is_some()).then_some(Self { objective, faults })
     }
 
-    /// Scores that are higher the less is known of a usable point.
+    /// Switches to pure exploration: feasible points score higher the more uncertain they are.
     pub(super) fn by_distance(self, axes: &[Axis], knowledge: &Knowledge) -> Self {
         let points = knowledge.faults.points.iter().chain(&knowledge.pending).cloned();
         let points: Vec<Point> = points.collect();
@@ -52,7 +53,7 @@ impl Scores {
         gain.unwrap_or_default() + usable.unwrap_or_default()
     }
 
-    /// The score and its slope.
+    /// The acquisition value and its gradient.
     pub(super) fn slope_at(&self, point: &[f64]) -> (f64, Vec<f64>) {
         let (mut score, mut slope) = (0.0, vec![0.0; point.len()]);
         let mut take = |(value, slope): (f64, (f64, f64))| {
@@ -98,7 +99,7 @@ fn objective(axes: &[Axis], knowledge: &Knowledge) -> Option<(Model, f64)> {
     let expected = |point: &Point| {
         let mut point = point.clone();
         if knowledge.has_epochs {
-            // What it would come to if it were trained to the end.
+            // Predict at full fidelity.
             point.pop();
             point.push(1.0);
         }
@@ -120,8 +121,8 @@ fn faults(axes: &[Axis], knowledge: &Knowledge) -> Option<(Model, f64)> {
     Some((Model::new(axes, &settings, faults), settings.warp.bend(USABLE_MAX)))
 }
 
-/// The logarithm of the probability that less than `limit` comes out, and its derivatives by mean and
-/// deviation.
+/// The log probability that the output is below `limit`, and its derivatives with respect to the
+/// mean and standard deviation.
 fn log_usable(limit: f64, expected: Expected) -> (f64, (f64, f64)) {
     let deviation = expected.deviation.max(1e-6);
     let depth = (limit - expected.mean) / deviation;

@@ -1,6 +1,6 @@
-//! How outputs are bent before a Gaussian process describes them.
+//! Output warping for the Gaussian process.
 
-/// log(1 + strength · output), with a strength that is learned together with the process (cf. Snelson
+/// log(1 + strength · output), with a strength that is fitted together with the GP (cf. Snelson
 /// et al., "Warped Gaussian processes", 2003).
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Warp {
@@ -16,12 +16,12 @@ impl Warp {
         libm::log1p(self.strength * output)
     }
 
-    /// The derivative of what is bent by the logarithm of the strength.
+    /// The derivative of the warped output with respect to the log strength.
     pub(super) fn by_strength(self, output: f64) -> f64 {
         self.strength * output / (1.0 + self.strength * output)
     }
 
-    /// The logarithm of the derivative by the output, and its derivative by that of the strength.
+    /// The log Jacobian of the warp, and its derivative with respect to the log strength.
     pub(super) fn stretch(self, output: f64) -> (f64, f64) {
         let grown = 1.0 + self.strength * output;
         (libm::log(self.strength) - libm::log(grown), 1.0 / grown)

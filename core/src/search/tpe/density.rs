@@ -1,27 +1,27 @@
-//! A density over the unit cube that is high near given points.
+//! A Parzen estimator: a kernel density estimate over the unit cube.
 
 use super::kernels::Kernels;
 use super::split::Weighted;
 use crate::random::Random;
 use crate::space::{Point, Space};
 
-/// How much it counts, in trials, that any other place may be like the points.
+/// The weight of the uniform prior, in trials.
 const ANYWHERE: f64 = 1.0;
-/// Kernels whose logarithm is by so much less than that of the highest add nothing.
+/// Kernels whose log density is this far below the highest are skipped.
 const FAINT: f64 = 30.0;
 
-/// A mixture of one kernel for each point and one that is the same everywhere. A kernel is the product
-/// of one for each coordinate. Where a point has no coordinate it is the same everywhere: trials of one
-/// branch of a conditional space say nothing of the parameters of another, and all trials together say
-/// which branch is good.
+/// A mixture of one kernel for each point and a uniform prior. Each kernel is a product over the
+/// coordinates, and is uniform in those that are inactive in its point. So trials in one branch of
+/// a conditional space say nothing about another's parameters, while all trials together show which
+/// branch is good.
 pub(super) struct Density {
-    /// The last one is of no point.
+    /// The mixture weights; the last is the prior's.
     weights: Vec<f64>,
     axes: Vec<Kernels>,
 }
 
 impl Density {
-    /// Of at least one point, with kernels `widening` times as wide as usual.
+    /// Needs at least one point. `widening` multiplies the bandwidths.
     pub(super) fn new(space: &Space, points: &Weighted<'_>, widening: f64) -> Self {
         let axis = |(at, domain)| {
             let coordinates = points.iter().map(|(point, _)| point[at]).collect();
@@ -52,7 +52,7 @@ impl Density {
         most + libm::log(sum / self.weights.iter().sum::<f64>())
     }
 
-    /// A point drawn from it.
+    /// Samples a point.
     pub(super) fn draw(&self, dice: &mut Random) -> Point {
         let mut left = dice.real() * self.weights.iter().sum::<f64>();
         let is_reached = |weight: &f64| {
@@ -86,7 +86,7 @@ mod tests {
         let logs = density.logs_at(&cells.collect::<Vec<Point>>());
         let whole = logs.into_iter().map(libm::exp).sum::<f64>() / 3000.0;
         assert!((whole - 1.0).abs() < 1e-3, "{whole}");
-        // Without the second parameter it is one as well.
+        // Also when the second parameter is inactive.
         let line = (0..1000).map(|at| vec![(f64::from(at) + 0.5) / 1000.0, f64::NAN]);
         let logs = density.logs_at(&line.collect::<Vec<Point>>());
         let whole = logs.into_iter().map(libm::exp).sum::<f64>() / 1000.0;

@@ -4,25 +4,25 @@ use crate::random::Random;
 use crate::space::Domain;
 use std::f64::consts::{FRAC_1_SQRT_2, TAU};
 
-/// The standard deviation of a kernel if there were one point, and it did not matter how few there are.
+/// The bandwidth for a single point, before the minimum from spacing applies.
 const WIDTH: f64 = 0.03;
-/// A kernel is no narrower than this share of the distance of so many points that are spread evenly.
+/// The minimum bandwidth, as a fraction of the distance between evenly spaced points.
 const SPACING_SHARE: f64 = 0.3;
-/// So often a coordinate is drawn anew if it lies outside of the interval.
+/// How often a sample outside the unit interval is redrawn.
 const DRAWS_MAX: u32 = 32;
-/// A kernel does not notice an end of the interval that is this many times √2 standard deviations away.
+/// Truncation is ignored at a bound that is more than this many times √2 standard deviations away.
 const FAR: f64 = 3.0;
 
-/// One kernel for each point. Its density is 1 everywhere if the point has no such coordinate.
+/// One kernel for each point; uniform if the parameter is inactive in that point.
 pub(super) enum Kernels {
-    /// Normal distributions cut off at 0 and 1, of the same standard deviation.
+    /// Normal distributions truncated to [0, 1], with a shared bandwidth.
     Normal { width: f64, kernels: Vec<Kernel> },
-    /// One of `count` values, none nearer to one than to another: the point's own or, with the
-    /// probability `any`, any of them.
+    /// A categorical kernel over `count` values: the point's own value or, with probability `any`,
+    /// a uniform one.
     Values { count: f64, any: f64, own: Vec<f64> },
 }
 
-/// The logarithm of its density at x is `height` − ((x − `middle`) × `slope`)².
+/// A truncated normal kernel. Its log density at x is `height` − ((x − `middle`) × `slope`)².
 pub(super) struct Kernel {
     middle: f64,
     slope: f64,
@@ -30,8 +30,8 @@ pub(super) struct Kernel {
 }
 
 impl Kernels {
-    /// Of the coordinates of all points, NaN for those that have none, in a space of so many
-    /// `dimensions`.
+    /// The kernels for these coordinates, NaN where the parameter is inactive, in a space of
+    /// `dimensions` dimensions.
     pub(super) fn new(domain: &Domain, own: Vec<f64>, dimensions: usize, widening: f64) -> Self {
         let known = own.iter().filter(|at| !at.is_nan()).count().max(1) as f64;
         let count = domain.values_len().map(|count| count as f64);
@@ -41,7 +41,7 @@ impl Kernels {
         // Scott's rule for the exponent.
         let width = WIDTH * libm::pow(known, -1.0 / (dimensions as f64 + 4.0));
         let width = widening * width.max(SPACING_SHARE / (known + 1.0));
-        // The values next to one of several are always within reach.
+        // The neighbours of a discrete value always stay within reach.
         let width = width.max(count.map_or(0.0, |count| 0.5 / count));
         let (slope, height) = (FRAC_1_SQRT_2 / width, -libm::log(width * libm::sqrt(TAU)));
         let kernels = own.iter().map(|at| Kernel::new(*at, slope, height)).collect();
@@ -66,7 +66,7 @@ impl Kernels {
         }
     }
 
-    /// A coordinate drawn from a point's kernel; any if there is no such point.
+    /// Samples from a point's kernel; uniformly if there is no such point.
     pub(super) fn draw(&self, point: usize, dice: &mut Random) -> f64 {
         let own = match self {
             Self::Normal { width, kernels } => {

@@ -1,38 +1,39 @@
-//! Which trials are good, and by how much each of them counts.
+//! Splits the trials into good and bad ones, and weights them.
 
 use crate::search::FIRST;
 use crate::search::comparable::{best_fronts, comparable};
 use crate::search::pareto::{contributions, crowding};
 use crate::search::{History, Measured, Outcome};
 
-/// This share of the results is good …
+/// The fraction of results that count as good (gamma).
 const GOOD_SHARE: f64 = 0.1;
-/// … but never more than so many.
+/// The most good results.
 const GOOD_MAX: usize = 25;
-/// So many of the others are looked at: more of them hardly change their density.
+/// The most bad trials used: more hardly change their density.
 const BAD_MAX: usize = 1000;
-/// Results of a front whose own volumes are compared; of more, the most crowded are left out before.
+/// The most results of a front whose hypervolume contributions are computed; the most crowded are
+/// dropped first.
 const FRONT_MAX: usize = GOOD_MAX;
-/// The least weight of a good result of several objectives.
+/// The minimum weight of a good result with several objectives.
 const WEIGHT_MIN: f64 = 0.1;
 
-/// How much a trial under way counts as a bad one: it may yet be good.
+/// The weight of a pending trial among the bad ones: it may yet turn out good.
 const PENDING_WEIGHT: f64 = 0.3;
 
-/// Points, and how much each of them counts; 1 is usual.
+/// Points and their weights, which are around 1.
 pub(super) type Weighted<'a> = Vec<(&'a [f64], f64)>;
 
-/// The trials before, by their results.
+/// The earlier trials, split by their results.
 pub(super) struct Split<'a> {
-    /// Those like which more are wanted.
+    /// The best trials.
     pub(super) good: Weighted<'a>,
-    /// All others: those that are worse, or failed, or were stopped early; and those under way, so that
-    /// trials that are proposed at the same time differ.
+    /// All others: worse, failed or pruned trials, and pending ones, so that concurrent proposals
+    /// differ.
     pub(super) bad: Weighted<'a>,
 }
 
 impl<'a> Split<'a> {
-    /// `None` if too little is known.
+    /// `None` if there are too few results.
     pub(super) fn of(history: &'a History) -> Option<Self> {
         let known = history.all().filter(|(_, outcome)| **outcome != Outcome::Pending).count();
         let results = comparable(history, FIRST);
@@ -55,7 +56,7 @@ impl<'a> Split<'a> {
     }
 }
 
-/// The places of the `enough` best results and how much each counts.
+/// The indices and weights of the `enough` best results.
 fn best(results: &[(usize, &Measured)], enough: usize) -> Vec<(usize, f64)> {
     let fronts = best_fronts(results, enough);
     if fronts.iter().all(|front| front.len() == 1) {
@@ -69,14 +70,14 @@ fn best(results: &[(usize, &Measured)], enough: usize) -> Vec<(usize, f64)> {
     best
 }
 
-/// How much results count in order of their costs: the best ones more (as Hansen, "The CMA Evolution
+/// Log-rank weights, larger for better results (as in Hansen, "The CMA Evolution
 /// Strategy: A Tutorial", 2016, equation 49).
 fn weights(count: usize) -> impl Iterator<Item = f64> {
     let end = libm::log(count as f64 + 0.5);
     (1..=count).map(move |place| end - libm::log(place as f64))
 }
 
-/// The results of a front by the volume that only they beat, which is also what they count by (Ozaki
+/// Sorts and weights a front's results by hypervolume contribution (Ozaki
 /// et al., "Multiobjective Tree-Structured Parzen Estimator", JAIR 2022).
 fn by_volume(results: &[(usize, &Measured)], mut front: Vec<usize>) -> Vec<(usize, f64)> {
     let costs = |front: &[usize]| -> Vec<Vec<f64>> {
@@ -103,7 +104,8 @@ fn descending(places: Vec<usize>, by: Vec<f64>) -> Vec<(usize, f64)> {
     pairs
 }
 
-/// A little worse than the worst in everything: the ends of the front beat something too.
+/// The reference point: slightly beyond the nadir point, so that the ends of the front contribute
+/// too.
 fn reference(costs: &[Vec<f64>]) -> Vec<f64> {
     let objectives = costs.first().map_or(0, Vec::len);
     let end = |objective: usize| {
@@ -114,7 +116,7 @@ fn reference(costs: &[Vec<f64>]) -> Vec<f64> {
     (0..objectives).map(end).collect()
 }
 
-/// The newest half of what is looked at, and an even choice of the older ones.
+/// At most `BAD_MAX` points: half of them the newest, and half an even sample of the older ones.
 fn thinned(mut points: Weighted<'_>) -> Weighted<'_> {
     if points.len() <= BAD_MAX {
         return points;

@@ -1,14 +1,14 @@
-//! Each reason why a study gets no further, and that nothing is said of one that does.
+//! Tests each stall cause, and that none is reported for a study that makes progress.
 
 use super::*;
 use crate::cluster::{Cause, want_of_majority};
 use crate::ids::{PartitionId, TrialId};
 use crate::unit::{Failure, Step};
 
-/// Longer than any study here takes for a unit, and than a leader waits for reports.
+/// Longer than any unit in these tests, and than a new leader's grace period.
 const LONG: u64 = 60_000;
 
-/// A study on so many nodes, some units after its beginning.
+/// A study on `nodes` nodes that has completed a few units.
 fn under_way(nodes: u64) -> (World, StudyId) {
     let mut world = World::new(nodes);
     let study = world.submit("study", 6, 4, PRIORITY);
@@ -17,7 +17,7 @@ fn under_way(nodes: u64) -> (World, StudyId) {
 }
 
 impl World {
-    /// Time passes in which nothing is heard of any unit but that it runs.
+    /// Advances time while the running units only send heartbeats.
     pub(super) fn wait(&mut self, millis: u64) {
         for _ in 0..millis / 1_000 {
             self.now += 1_000;
@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// The try that runs, or one of them.
+    /// Any running attempt of the study.
     fn running(&self, study: StudyId) -> Try {
         *self.coordinator.running().find(|(id, ..)| *id == study).expect("something runs").1
     }
@@ -114,7 +114,7 @@ fn data_that_fits_on_no_node_that_could_compute_it_is_named_with_both_sizes() {
         world.arrives(NodeId(5), blob);
     }
     world.kill(NodeId(1));
-    // The validation rows come there, too.
+    // The validation rows are copied there too.
     world.join_with_room(NodeId(6), 130);
     world.wait(LONG);
     let stuck = Cause::NoRoomForData { data: "partition 0".to_owned(), bytes: 100, room: 30 };

@@ -1,4 +1,4 @@
-//! When copies are made, and what is told of those that are still to be made.
+//! Tests when blobs are replicated, and how missing replicas are counted.
 
 use super::*;
 use crate::cluster::coordinator::copies::Copies;
@@ -9,7 +9,7 @@ fn a_checkpoint_is_copied_as_soon_as_it_counts() {
     let mut world = World::new(3);
     let study = world.submit("study", 4, 4, PRIORITY);
     for units in 1..=6 {
-        // No tick: somebody always has something to do.
+        // No tick occurs, because some node always has work.
         assert!(world.step());
         let study = &world.catalog.study(study).unwrap().study;
         assert_eq!(study.commits, units);
@@ -51,7 +51,7 @@ fn what_lacks_copies_is_told_until_it_has_them() {
     world.kill(NodeId(2));
     assert!(world.coordinator.data_lacking(study) > 0, "what it has may be lost");
     assert_eq!(world.coordinator.data_lacking(StudyId(7)), 0);
-    // Only one node had room when it was submitted.
+    // Only one node had free space when the study was submitted.
     let mut world = World::new(3);
     let mut creation = creation(1, 1, 2);
     creation.spec.name = "study".to_owned();
@@ -75,7 +75,7 @@ fn data_of_which_every_copy_was_lost_goes_from_its_submitter_to_where_it_should_
         world.nodes.get_mut(node).unwrap().blobs.remove(&blob);
         world.coordinator.hosts.remove_blob(*node, &blob);
     }
-    // Its copies are wanted, and nobody can give them.
+    // Copies are needed, but there is no source.
     (0..4).for_each(|_| world.wait(1_000));
     assert_eq!(world.coordinator.holders(&blob), []);
     let taker = (1..=3).map(NodeId).find(|node| !placed.contains(node)).expect("two have it");

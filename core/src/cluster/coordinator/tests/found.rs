@@ -1,11 +1,10 @@
-//! What the simulation of whole clusters has found, each as a small history.
+//! Regression tests for bugs that the cluster simulation found.
 
 use super::*;
 use crate::cluster::letter::Report;
 use crate::unit::Failure;
 
-/// A study on two nodes, some units on; nothing is under way in the hands of the fake nodes that
-/// the coordinator does not know of.
+/// A study on `nodes` nodes that has completed a few units.
 fn under_way(nodes: u64) -> (World, StudyId) {
     let mut world = World::new(nodes);
     let study = world.submit("study", 4, 4, PRIORITY);
@@ -33,7 +32,7 @@ fn report(world: &World, id: NodeId, boot: u64, name: &str) -> ClusterEvent {
     })
 }
 
-/// Ticks for so many seconds; the nodes that the coordinator asks for a report.
+/// Ticks for `seconds`, and returns the nodes that the coordinator asked for a report.
 fn asked(world: &mut World, seconds: u64) -> Vec<NodeId> {
     let mut asked = Vec::new();
     for _ in 0..seconds {
@@ -52,7 +51,8 @@ fn asked(world: &mut World, seconds: u64) -> Vec<NodeId> {
     asked
 }
 
-/// An order to remove a blob is lost with its session: the node kept it until the next leader.
+/// Regression: a release command was lost with its session, and the node kept the blob until the
+/// next leader.
 #[test]
 fn a_removal_that_was_lost_is_found_and_done_again() {
     let (mut world, _) = under_way(2);
@@ -72,7 +72,7 @@ fn a_removal_that_was_lost_is_found_and_done_again() {
     assert!(!world.nodes[&node].blobs.contains(&stale));
 }
 
-/// A report may be older than an order to remove a blob that is already on its way.
+/// A report may predate a release command that is in flight.
 #[test]
 fn what_was_removed_a_moment_ago_is_not_believed_to_be_there() {
     let (mut world, _) = under_way(2);
@@ -88,8 +88,8 @@ fn what_was_removed_a_moment_ago_is_not_believed_to_be_there() {
     assert!(!world.coordinator.holders(&stale).contains(&node));
 }
 
-/// Nodes tell their last result again and again, and letters come late and twice. The coordinator
-/// believed that they had the state that it had told them to remove, and told them again, for ever.
+/// Regression: nodes repeat their last result, and messages arrive late or twice. The coordinator
+/// believed that a node still held a released checkpoint, and released it again forever.
 #[test]
 fn what_is_told_again_brings_no_removed_state_back() {
     let (mut world, _) = under_way(2);
@@ -107,8 +107,8 @@ fn what_is_told_again_brings_no_removed_state_back() {
     assert!(world.coordinator.holders(&state).is_empty(), "nor when the same life is back");
 }
 
-/// A checkpoint was let go, a roll-back made it again on the same node, and the order to remove it
-/// came after that: the trial's only state was gone, and the leader did not know.
+/// Regression: a checkpoint was released, and recomputed on the same node after a rollback. The
+/// late release command then removed the trial's only checkpoint without the leader knowing.
 #[test]
 fn an_order_to_remove_a_blob_spares_one_that_has_come_anew_since() {
     let (mut world, _) = under_way(2);
@@ -129,8 +129,8 @@ fn an_order_to_remove_a_blob_spares_one_that_has_come_anew_since() {
     assert_eq!(world.coordinator.holders(&state), [node], "what comes anew is believed");
 }
 
-/// The gossip that would tell of the old life knows the new one instead, under the same name: the
-/// old number kept its slots for ever, and every unit sent there was lost after its lease.
+/// Regression: gossip tracks nodes by name, so it never reported the end of the old incarnation.
+/// The old id kept its slots forever, and every unit sent there was lost when its lease expired.
 #[test]
 fn a_node_that_comes_back_under_another_number_ends_its_earlier_life() {
     let (mut world, _) = under_way(3);
@@ -144,7 +144,8 @@ fn a_node_that_comes_back_under_another_number_ends_its_earlier_life() {
     world.finish();
 }
 
-/// A cut between two nodes failed trials: each try to fetch the checkpoint counted as a loss.
+/// Regression: a network partition between two nodes failed trials, because each failed checkpoint
+/// fetch counted as a loss.
 #[test]
 fn a_checkpoint_that_cannot_be_fetched_costs_no_trial_while_another_node_has_it() {
     let (mut world, study) = under_way(3);
@@ -167,7 +168,7 @@ fn a_checkpoint_that_cannot_be_fetched_costs_no_trial_while_another_node_has_it(
     world.finish();
 }
 
-/// Data that arrived made a node trusted that was suspected.
+/// Regression: the arrival of data cleared a node's suspicion.
 #[test]
 fn a_suspected_node_stays_suspected_when_data_arrives() {
     let (mut world, study) = under_way(2);
@@ -182,8 +183,8 @@ fn a_suspected_node_stays_suspected_when_data_arrives() {
     assert!(engine.view().node(node).unwrap().takes_units());
 }
 
-/// A slot computes a unit of one study, and a newer order of another one waits behind it: a new
-/// leader that was told of both took both over, and the slot ran two units.
+/// Regression: a slot ran one study's unit while another study's was queued behind it. A new leader
+/// adopted both, so the slot had two running units.
 #[test]
 fn of_two_units_of_two_studies_on_one_slot_only_one_is_taken_over() {
     let mut world = World::new(1);
@@ -205,8 +206,8 @@ fn of_two_units_of_two_studies_on_one_slot_only_one_is_taken_over() {
     assert!(world.coordinator.running().count() <= 1);
 }
 
-/// The validation rows were not counted as data that only the leaving node had, and a node that
-/// leaves too was counted on: both left, and the study stood still for ever.
+/// Regression: draining ignored the validation rows, and counted copies on other draining nodes.
+/// Both holders left, and the study stalled forever.
 #[test]
 fn a_node_does_not_go_while_only_it_or_another_leaver_has_the_validation_rows() {
     let mut world = World::new(3);
@@ -233,7 +234,8 @@ fn a_node_does_not_go_while_only_it_or_another_leaver_has_the_validation_rows() 
     assert!(world.coordinator.is_drained(NodeId(1)));
 }
 
-/// Data was brought to a node that was then let go before the study was submitted.
+/// Regression: a node that had received an upload was allowed to leave before the study was
+/// submitted.
 #[test]
 fn a_node_does_not_go_with_data_that_was_brought_for_a_study_to_come() {
     let mut world = World::new(3);

@@ -1,18 +1,18 @@
-//! What the diary tells, and what it only counts.
+//! Tests which events are logged, and which are only counted.
 
 use super::*;
 use crate::cluster::diary::{Absence, Author, Happening, MemberChange};
 use crate::cluster::user::{Rights, User};
 
 impl World {
-    /// The entries of the diary of this kind: when, and how often the same had happened before.
+    /// The time and repeat count of each event log entry of this kind.
     fn noted(&self, kind: &str) -> Vec<(u64, u32)> {
         let entries = self.catalog.diary().entries_from(0);
         let of_kind = entries.filter(|entry| entry.what.kind() == kind);
         of_kind.map(|entry| (entry.at.0, entry.repeats)).collect()
     }
 
-    /// A life of a node ends, and nobody knows why.
+    /// Ends a node's incarnation without a known reason.
     fn lose(&mut self, id: NodeId) {
         let (boot, name) = (self.nodes[&id].boot, format!("node{}", id.0));
         let left = Happening::NodeLeft { node: id, boot, name, why: Absence::Silent };
@@ -40,7 +40,7 @@ fn a_node_that_flaps_is_noted_three_times_and_then_counted() {
     assert_eq!(world.noted("node-left"), first);
     world.at(700);
     assert_eq!(world.noted("node-left")[3..], [(50_000, 46)], "the last of 47, when it happened");
-    // It has calmed down.
+    // The flapping has stopped.
     world.at(1_400);
     world.lose(NodeId(2));
     assert_eq!(world.noted("node-left")[4..], [(1_400_000, 0)]);
@@ -70,7 +70,7 @@ fn whoever_asks_is_named_if_anything_comes_of_it() {
     };
     for _ in 0..3 {
         ask(&mut world, ClusterEvent::Prioritised { study, priority: 40 });
-        // It is under way.
+        // No effect, because the study is running.
         ask(&mut world, ClusterEvent::Removed(study));
     }
     world.finish();
@@ -104,7 +104,7 @@ fn the_next_leader_goes_on_with_the_diary_and_misses_who_left_meanwhile() {
     let now = Moment(world.now);
     world.coordinator = Coordinator::new(&world.catalog, Term(2), CLASS, 2, now);
     world.obey();
-    // The same lives: that is no news.
+    // The same incarnations rejoin, which is not logged.
     for id in [1, 2] {
         world.nodes.get_mut(&NodeId(id)).unwrap().boot -= 1;
         world.join(NodeId(id));

@@ -1,8 +1,8 @@
-//! Studies that users remove, and data that they bring again.
+//! Tests removing and reopening studies, and uploading lost data again.
 
 use super::*;
 
-/// How long it takes until blobs of no use are gone.
+/// Advances time until unused blobs have been garbage collected.
 fn sweep(world: &mut World) {
     for _ in 0..40 {
         world.now += 5_000;

@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    /// Runs until a download is ordered, and returns its node.
+    /// Runs until a download is requested, and returns its node.
     fn await_download(&mut self, blob: Digest) -> NodeId {
         for _ in 0..200 {
             if !self.downloads.is_empty() {

@@ -1,22 +1,22 @@
-//! Time alone: a coordinator that hears of it only when it wants to decides the same, at the same
-//! moments, as one that hears of it all the time.
+//! Tests `wake_at`: a coordinator that is ticked only at its own deadlines makes the same
+//! decisions, at the same times, as one that is ticked constantly.
 
 use super::*;
 use crate::record::Manifest;
 use crate::simulation::Random;
 use crate::unit::{Failure, Step};
 
-/// How often the other one hears that time has passed.
+/// The tick interval of the constantly ticked coordinator.
 const OFTEN_MILLIS: u64 = 50;
 
-/// For how long faults happen.
+/// How long faults are injected.
 const STORMY_MILLIS: u64 = 120_000;
 
-/// Two coordinators of one cluster, which hear the same.
+/// Two coordinators that receive the same events.
 struct Twins {
-    /// Hears that time has passed only when it wants to.
+    /// Ticked only at its deadlines.
     sleeper: Coordinator,
-    /// Hears it all the time besides.
+    /// Also ticked every [`OFTEN_MILLIS`].
     watcher: Coordinator,
     random: Random,
     now: u64,
@@ -103,7 +103,7 @@ impl Twins {
             self.plan(at, ClusterEvent::NodeSuspected(node));
             self.plan(at + millis, ClusterEvent::NodeTrusted(node));
         } else if self.away.insert(node) {
-            // Once for each node, so that its lives follow each other.
+            // At most once per node, so that its incarnations are consecutive.
             self.plan(at, ClusterEvent::NodeLeft { node, boot: 1 });
             self.boot = 2;
             self.join(node, at + millis);
@@ -111,7 +111,7 @@ impl Twins {
         }
     }
 
-    /// Both hear the same, and want the same.
+    /// Sends an event to both, and asserts that they emit the same commands.
     fn tell(&mut self, event: &ClusterEvent) {
         let now = Moment(self.now);
         self.sleeper.handle(now, event.clone());
@@ -139,7 +139,7 @@ impl Twins {
                 let delay = self.random.from(2..=20);
                 self.plan(delay, ClusterEvent::Durable(ticket));
             }
-            // Some orders are lost.
+            // Some commands are lost.
             ClusterCommand::Start { .. } if luck < 0.03 => {}
             ClusterCommand::Start { study, start, .. } => self.run(study, start.attempt, luck),
             ClusterCommand::Copy { .. } if luck < 0.05 => {}
@@ -170,7 +170,7 @@ impl Twins {
     fn run(&mut self, study: StudyId, attempt: Try, luck: f64) {
         let millis = self.random.from(150..=1_500);
         if self.random.chance(0.05) {
-            // A long one, of which its trainer speaks.
+            // A long unit, for which the trainer sends heartbeats.
             (1..10).for_each(|beat| {
                 let event = Event::UnitRunning(attempt);
                 self.plan(beat * 3_000, ClusterEvent::Study { study, event });
@@ -196,12 +196,12 @@ impl Twins {
         self.plan(millis, ClusterEvent::Study { study, event });
     }
 
-    /// The next thing that happens; false if nothing ever will.
+    /// Processes the next event or deadline. Returns false if there is none.
     fn step(&mut self) -> bool {
         let next = self.agenda.first_key_value().map(|((at, _), _)| *at);
         let wakes = self.sleeper.wake_at().map(|at| at.0);
         let Some(until) = next.into_iter().chain(wakes).min() else { return false };
-        // In between only one of them hears anything, and it has nothing to say.
+        // Until then only the poller is ticked, and it must emit nothing.
         let mut often = (self.now / OFTEN_MILLIS + 1) * OFTEN_MILLIS;
         while often < until {
             self.watcher.handle(Moment(often), ClusterEvent::Ticked);
@@ -221,8 +221,7 @@ impl Twins {
 }
 
 impl Twins {
-    /// Somebody resumes the studies that stand still, for want of room on the disks; false if none
-    /// does.
+    /// Resumes the studies that paused because of full disks. Returns false if there are none.
     fn resume(&mut self) -> bool {
         let studies = self.sleeper.studies();
         let paused = studies.filter(|(_, study)| matches!(study.phase, Phase::Paused(_)));
