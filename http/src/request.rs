@@ -27,7 +27,7 @@ pub enum Payload<'a> {
     File(&'a Path),
 }
 
-/// See the module.
+/// A repeatable request, which follows redirects and is retried after transient failures.
 #[derive(Debug, Clone, Copy)]
 pub struct Request<'a> {
     /// Such as `GET`.
@@ -74,7 +74,7 @@ impl Request<'_> {
     /// The final response, whatever its status.
     ///
     /// # Errors
-    /// There is none.
+    /// No response was received.
     pub fn send(self) -> Result<Response, Error> {
         let mut policy = RetryPolicy::default();
         loop {
@@ -102,7 +102,7 @@ impl Request<'_> {
             return Ok(body.into_with_config().limit(u64::MAX).read_to_vec()?);
         }
         let mut excerpt = Vec::new();
-        // The status is the news, with or without a body.
+        // The status is what matters; a failure to read the body is ignored.
         let _ = body.into_reader().take(EXCERPT_BYTES).read_to_end(&mut excerpt);
         Err(Error::Status { status: head.status, body: String::from_utf8_lossy(&excerpt).into() })
     }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 /// A signature only has to be valid when its request starts.
 const SIGNATURE_VALIDITY: Duration = Duration::from_secs(60);
 
-/// How long credentials, or their absence, are taken as given.
+/// How long credentials, or their absence, are cached.
 const CREDENTIALS_REUSE: Duration = Duration::from_secs(60);
 
 static CREDENTIALS: Mutex<Option<(Instant, Option<Credential>)>> = Mutex::new(None);
@@ -110,7 +110,7 @@ pub fn object_url(bucket: &str, key: &str) -> io::Result<String> {
 /// Passes all objects whose keys start with `prefix` to `each`, until that fails.
 ///
 /// # Errors
-/// What the store says.
+/// The store's error response, or the first error of `each`.
 pub fn list(
     bucket: &str,
     prefix: &str,

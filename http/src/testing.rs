@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 /// Returns the origin, and a thread that ends with the requests in lower case.
 ///
 /// # Panics
-/// No port is free, or a client breaks off.
+/// No port is free, or a client disconnects early.
 pub fn serve(responses: &[&str]) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let origin = format!("http://{}", listener.local_addr().expect("a bound socket"));
