@@ -1,15 +1,15 @@
-//! Files and folders for their owner only: what a node stores is nobody else's affair on a machine
-//! that others use too. Elsewhere than on Unix they are as the system makes them.
+//! Creates files and folders with owner-only permissions, so that other users of the machine cannot
+//! read what a node stores. Outside Unix they get the default permissions.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Creates what is missing of a folder and of those that it is in, with mode 0700. What is there
-/// stays as it is: whoever made it may have had reasons.
+/// Creates a folder and its missing parents with mode 0700. Existing folders keep their
+/// permissions, which may be deliberate.
 ///
 /// # Errors
-/// What the system says.
+/// An I/O error.
 pub fn create_folder(path: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     #[cfg(unix)]
@@ -26,10 +26,10 @@ pub fn options() -> OpenOptions {
     options
 }
 
-/// Creates a file, or empties it.
+/// Creates or truncates a file.
 ///
 /// # Errors
-/// What the system says.
+/// An I/O error.
 pub fn create(path: &Path) -> io::Result<File> {
     options().truncate(true).open(path)
 }
@@ -37,12 +37,12 @@ pub fn create(path: &Path) -> io::Result<File> {
 /// Writes a whole file.
 ///
 /// # Errors
-/// What the system says.
+/// An I/O error.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     create(path)?.write_all(bytes)
 }
 
-/// Explains a failure to lock a folder. `flag` chooses another one.
+/// Explains a failure to lock a folder. `flag` is the option that selects another folder.
 pub fn cannot_lock(error: &io::Error, flag: &str) -> io::Error {
     io::Error::other(format!(
         "its file system does not support file locks ({error}), without which two processes could \

@@ -1,4 +1,4 @@
-//! A small disk for tests of what happens when it is full. Only on systems that let us mount one.
+//! A small tmpfs for full-disk tests. Available only where mounting is allowed.
 
 use std::io::Write;
 use std::path::Path;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 pub struct SmallDisk(TempDir);
 
 impl SmallDisk {
-    /// Mounts the disk, or says that the test is skipped.
+    /// Mounts the disk, or prints a skip notice and returns `None`.
     pub fn mount() -> Option<Self> {
         let folder = TempDir::new().expect("a temporary folder");
         let mount = ["-t", "tmpfs", "-o", "size=4m", "none"];
@@ -22,7 +22,7 @@ impl SmallDisk {
         None
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     pub fn path(&self) -> &Path {
         self.0.path()
     }
