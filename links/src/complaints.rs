@@ -1,5 +1,5 @@
-//! Lines about somebody, at most one a minute for each, in bounded memory: whoever is complained
-//! about must not be able to fill a disk with it. Never logs by itself.
+//! Rate-limits warnings to one per minute and key, in bounded memory, so that a peer cannot fill
+//! the disk with log lines. Does no logging itself.
 
 use std::{
     collections::HashMap,
@@ -7,13 +7,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long after a line about somebody the next one may follow.
+/// The minimum interval between two warnings for one key.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// How many are told apart; all others share one line a minute.
+/// The maximum number of tracked keys. All others share one warning per minute.
 const NAMES_MAX: usize = 64;
 
-/// When something was last said about whom (an address, a name), and how much has happened since.
+/// For each key, such as an address or a name: when it was last warned about, and the occurrences
+/// since.
 #[derive(Debug)]
 pub struct Complaints<K> {
     about: HashMap<K, Said>,
@@ -26,12 +27,12 @@ struct Said {
     unsaid: u64,
 }
 
-/// A line that is due.
+/// A warning that should be logged now.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Due<K> {
-    /// About whom; nobody in particular if too many are complained about.
+    /// `None` if there are too many keys to track.
     pub about: Option<K>,
-    /// How often it has happened since the line before, this time included.
+    /// The occurrences since the previous warning, including this one.
     pub times: u64,
 }
 
@@ -42,7 +43,7 @@ impl<K> Default for Complaints<K> {
 }
 
 impl<K: Eq + Hash + Clone> Complaints<K> {
-    /// Notes that something happened with `who`; returns what is to be said about it now.
+    /// Records an occurrence for `who`, and returns the warning to log now, if any.
     pub fn note(&mut self, now: Instant, who: K) -> Option<Due<K>> {
         if !self.about.contains_key(&who) && self.about.len() >= NAMES_MAX {
             self.about.retain(|_, said| now < said.at + SILENCE);

@@ -1,9 +1,9 @@
-//! Who is in the cluster: membership by gossip (chitchat), sealed with the cluster's key.
+//! Cluster membership by gossip (chitchat), encrypted and authenticated with the cluster's key.
 //!
-//! A hint and never authority: a cut between two nodes stays unseen as long as a third relays, and
-//! one-way loss is seen from one side only. It runs on a thread and a runtime of its own, so that
-//! a busy process is not taken for a dead one. What is decided here is pure and in [`view`];
-//! [`seal`] holds the format of the datagrams.
+//! Gossip is a hint, never authoritative: a partition between two nodes goes unnoticed while a
+//! third relays, and one-way loss is visible from one side only. It has its own thread and runtime,
+//! so that a busy process is not taken for a dead one. The pure membership logic is in [`view`],
+//! and the datagram format in [`seal`].
 
 mod codec;
 mod replay;
@@ -27,36 +27,36 @@ use tracing::warn;
 
 use self::worker::{Command, Setup, Shared};
 
-/// How long a value may be, bytes. A value of 64 kB would silently block all later ones of its
-/// node; with this limit and [`VALUES_MAX`], everything about a node fits into one datagram.
+/// The maximum length of a value. A 64 kB value would silently block all later updates from its
+/// node. With this limit and [`VALUES_MAX`], a node's whole state fits into one datagram.
 pub const VALUE_BYTES_MAX: usize = 1000;
-/// How long a key may be, bytes.
+/// The maximum length of a key.
 pub const KEY_BYTES_MAX: usize = 100;
 /// How many values a node may have, its address included.
 pub const VALUES_MAX: usize = 48;
-/// How long a name may be, bytes.
+/// The maximum length of a node name.
 pub const NAME_BYTES_MAX: usize = 200;
 
 /// How long [`Gossip::leave`] waits for the thread to end.
 const LEAVE: Duration = Duration::from_secs(3);
 
-/// What a node needs to take part.
+/// The configuration of a node's gossip.
 pub struct GossipArgs {
     /// The node's name, unique in the cluster.
     pub name: String,
-    /// When this process started, nanoseconds since the epoch: tells its lives apart.
+    /// The incarnation number: the process's start time, in nanoseconds since the epoch.
     pub boot: u64,
-    /// Where to listen, UDP. Port 0 takes a free one.
+    /// The UDP address to listen on. Port 0 picks a free one.
     pub listen: SocketAddr,
     /// How others reach this node, `host:port`. Port 0 stands for the port listened on.
     pub advertise: String,
-    /// Where to look for others, `host:port`; may name this node too.
+    /// Seed nodes as `host:port`. May include this node.
     pub seeds: Vec<String>,
-    /// What datagrams are sealed with, from the cluster's secret.
+    /// The datagram encryption key, derived from the cluster's secret.
     pub key: [u8; 32],
-    /// The cluster's name; others' gossip is refused.
+    /// The cluster's name. Gossip from other clusters is rejected.
     pub cluster_id: String,
-    /// What to tell others about this node, to begin with; see [`Gossip::set`].
+    /// The initial key-value pairs to gossip; see [`Gossip::set`].
     pub values: BTreeMap<String, String>,
 }
 
@@ -71,7 +71,6 @@ pub enum GossipError {
     Listen {
         /// The address as given.
         address: SocketAddr,
-        /// What the system says.
         source: io::Error,
     },
     /// Others could not reach this node.
@@ -85,68 +84,67 @@ pub enum GossipError {
     /// A seed that can never be resolved.
     #[error("the seed {0:?} is not an address: expected host:port")]
     Seed(String),
-    /// No thread, no runtime, no loopback.
+    /// The thread, the runtime or the loopback sockets could not be created.
     #[error("cannot start gossip: {0}")]
     Start(String),
 }
 
-/// One life of a node.
+/// One incarnation of a node, as known by gossip.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The node's name.
     pub name: String,
-    /// Which life: when its process started, nanoseconds since the epoch.
+    /// The incarnation number: its process's start time, in nanoseconds since the epoch.
     pub boot: u64,
     /// How to reach it, `host:port`.
     pub address: String,
-    /// What it tells about itself.
+    /// The key-value pairs that it gossips.
     pub values: BTreeMap<String, String>,
 }
 
-/// How a member is, as seen from here.
+/// A member's liveness, as seen by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
     /// Its heartbeats arrive.
     Alive,
     /// Its heartbeats are overdue.
     Suspected,
-    /// It said that it leaves, or was suspected for [`view::LEFT_AFTER`].
+    /// It announced that it is leaving, or was suspected for [`view::LEFT_AFTER`].
     Left,
 }
 
-/// What has happened to a member.
+/// A change of membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// It is alive and was not known, or had left.
     Joined(Member),
-    /// Its values or its address are others.
+    /// Its values or its address changed.
     Updated(Member),
     /// Its heartbeats are overdue.
     Suspected {
-        /// Its name.
         name: String,
-        /// Its life.
+        /// Its incarnation number.
         boot: u64,
     },
-    /// It was suspected and is heard again.
+    /// It was suspected, and its heartbeats have resumed.
     Trusted {
-        /// Its name.
         name: String,
-        /// Its life.
+        /// Its incarnation number.
         boot: u64,
     },
-    /// It said that it leaves, was silent for too long, or a newer life took its name.
+    /// It announced that it is leaving, was silent for too long, or was replaced by a newer
+    /// incarnation.
     Left {
-        /// Its name.
         name: String,
-        /// Its life.
+        /// Its incarnation number.
         boot: u64,
     },
-    /// Somebody else has this node's name: another node, or an earlier life of this one.
+    /// Another member has this node's name: a different node, or an earlier incarnation of this
+    /// one.
     Namesake(Member),
 }
 
-/// A node's part in the gossip. Dropping it is dying: others find out by the silence.
+/// A handle to the gossip thread. Dropping it looks like a crash to other nodes.
 pub struct Gossip {
     commands: mpsc::UnboundedSender<Command>,
     shared: Arc<Shared>,
@@ -155,11 +153,11 @@ pub struct Gossip {
 }
 
 impl Gossip {
-    /// Begins to listen and to look for others. Seeds that do not answer or resolve are tried
-    /// again for as long as it runs.
+    /// Starts listening and contacting the seeds. Seeds that do not respond or resolve are retried
+    /// indefinitely.
     ///
     /// # Errors
-    /// [`GossipError`], for what will not get better by waiting.
+    /// A [`GossipError`] for problems that retrying would not fix.
     pub async fn start(args: GossipArgs) -> Result<Gossip, GossipError> {
         if args.name.is_empty() || args.name.len() > NAME_BYTES_MAX {
             return Err(GossipError::Name(args.name));
@@ -193,9 +191,9 @@ impl Gossip {
         Ok(Gossip { commands, shared, local_address, ended })
     }
 
-    /// Tells others `value` under `key`. Refused and logged: a value longer than
-    /// [`VALUE_BYTES_MAX`], a key longer than [`KEY_BYTES_MAX`], more than [`VALUES_MAX`] keys, the
-    /// key `address`. The key `state` with the value `left` says that the node leaves.
+    /// Gossips `value` under `key`. Rejects and logs a value longer than [`VALUE_BYTES_MAX`], a key
+    /// longer than [`KEY_BYTES_MAX`], more than [`VALUES_MAX`] keys, and the reserved key
+    /// `address`. Setting `state` to `left` announces that the node is leaving.
     pub fn set(&self, key: &str, value: String) {
         if let Err(problem) = acceptable(key, &value) {
             warn!(key, "cannot gossip a value: {problem}");
@@ -204,16 +202,16 @@ impl Gossip {
         let _ = self.commands.send(Command::Set(key.to_owned(), value));
     }
 
-    /// Everybody who is known, by name, this node included; of several lives of one name only the
-    /// one that counts. Who has left is listed for up to ten minutes.
+    /// All known members by name, including this node, with one incarnation per name. Members that
+    /// have left stay listed for up to ten minutes.
     #[must_use]
     pub fn members(&self) -> Vec<(Member, Liveness)> {
         self.shared.members.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What happens from now on, beginning with `Joined` for everybody who is alive (this node
-    /// included), and `Joined` and `Suspected` for those suspected. To be taken once: a later call
-    /// ends the receiver of the one before. It also ends when gossip does.
+    /// Subscribes to membership changes. The stream starts with `Joined` for each live member,
+    /// including this node, and `Joined` then `Suspected` for each suspected one. There is one
+    /// subscriber: a later call closes the previous receiver. It also closes when gossip stops.
     pub fn changes(&mut self) -> mpsc::UnboundedReceiver<Change> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let _ = self.commands.send(Command::Subscribe(sender));
@@ -226,14 +224,14 @@ impl Gossip {
         self.local_address
     }
 
-    /// How many datagrams were refused: of strangers, damaged, or repeated.
+    /// The number of rejected datagrams: unauthenticated, corrupt or replayed.
     #[must_use]
     pub fn refused(&self) -> u64 {
         self.shared.refused.load(Ordering::Relaxed)
     }
 
-    /// Tells others that the node leaves, which takes some tenths of a second, and stops; the port is
-    /// free afterwards.
+    /// Announces that the node is leaving, which takes a few hundred milliseconds, then stops and
+    /// frees the port.
     pub async fn leave(self) {
         let _ = self.commands.send(Command::Leave);
         if tokio::time::timeout(LEAVE, self.ended).await.is_err() {
@@ -242,7 +240,7 @@ impl Gossip {
     }
 }
 
-/// `advertise` with its port filled in, and the address of this node towards chitchat.
+/// Returns `advertise` with its port filled in, and the resolved address to give to chitchat.
 async fn advertised(
     advertise: &str,
     local: SocketAddr,
@@ -264,7 +262,7 @@ async fn advertised(
     }
 }
 
-/// Whether `key` and `value` may be gossiped.
+/// Checks that `key` and `value` may be gossiped.
 fn acceptable(key: &str, value: &str) -> Result<(), String> {
     if key == view::ADDRESS_KEY {
         return Err("the key is reserved".to_owned());

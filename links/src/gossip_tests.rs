@@ -43,7 +43,7 @@ async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     assert!(timeout(BOUND, polling).await.is_ok(), "not within {BOUND:?}: {what}");
 }
 
-/// The changes up to the first that `last` accepts, it included.
+/// Collects changes up to and including the first that `last` matches.
 async fn changes_until(
     changes: &mut UnboundedReceiver<Change>,
     what: &str,

@@ -1,8 +1,9 @@
-//! The connecting part of Wallaby: what carries bytes between the nodes of a cluster.
+//! Wallaby's network layer: carries bytes between the nodes of a cluster.
 //!
-//! connects: one secret, mutual TLS, one port for all, clients to peers, sealed gossip. Nothing
-//! here knows a study, a trial or a journal; it moves bytes between processes that hold the same
-//! secret, and refuses everybody else cheaply. See `ARCHITECTURE.md`.
+//! It provides mutual TLS from one shared secret, a single port for all protocols, a client for
+//! peers, and encrypted gossip. Nothing here knows about studies, trials or the journal. It
+//! connects processes that hold the same secret, and rejects all others cheaply. See
+//! `ARCHITECTURE.md`.
 
 pub mod complaints;
 pub mod gossip;

@@ -1,5 +1,5 @@
-//! The client to other nodes: requests over pooled connections, and connections for the actors.
-//! Every connection shows the cluster's certificate and asks for the peer's; every wait ends.
+//! The client for other nodes: HTTP requests over pooled connections, and streams for the actors.
+//! Every connection uses mutual TLS, and every operation has a timeout.
 
 mod dial;
 mod error;
@@ -28,20 +28,20 @@ use crate::tls::Identity;
 use dial::Connector;
 use paced::{Paced, Progress};
 
-/// How large an answer to [`Peers::request`] may be, in bytes.
+/// The maximum size of a response to [`Peers::request`].
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// How much of the answer to a refused request is read for its words, in bytes, and for how long.
+/// How much of an error response is read for its message and, below, for how long.
 const WORDS_BYTES_MAX: usize = 64 * 1024;
 const WORDS_WAIT: Duration = Duration::from_secs(2);
-/// How long an unused connection is kept; less than a port keeps it.
+/// How long an idle connection is kept. It is shorter than the server's timeout.
 const POOL_IDLE: Duration = Duration::from_secs(60);
 /// How many unused connections are kept for each peer.
 const POOL_IDLE_MAX: usize = 8;
 
-/// The header that says for whom a client asks.
+/// The header that names the user on whose behalf a request is made.
 pub const USER_HEADER: &str = "wallaby-user";
 
-/// What goes wrong in a body that is sent.
+/// An error of a request body.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 type RequestBody = UnsyncBoxBody<Bytes, BodyError>;
@@ -54,19 +54,17 @@ pub struct Peers {
     user: Option<HeaderValue>,
 }
 
-/// A whole answer, of a status from 200 to 299.
+/// A fully read response with a 2xx status.
 #[derive(Debug)]
 pub struct Answer {
-    /// Its status.
     pub status: StatusCode,
-    /// Its headers.
     pub headers: HeaderMap,
-    /// Its body, at most [`ANSWER_BYTES_MAX`].
+    /// At most [`ANSWER_BYTES_MAX`].
     pub body: Bytes,
 }
 
 impl Peers {
-    /// A client that shows the certificate of `identity`.
+    /// A client that presents the certificate of `identity`.
     #[must_use]
     pub fn new(identity: Arc<Identity>) -> Self {
         let connector = Connector::new(identity.http_connector());
@@ -79,19 +77,19 @@ impl Peers {
         Self { identity, client, user: None }
     }
 
-    /// Says with every request for whom it is, `user@host`. What no header can hold is left out.
+    /// Sends `user` (`user@host`) with every request. An invalid header value is omitted.
     #[must_use]
     pub fn on_behalf_of(mut self, user: &str) -> Self {
         self.user = HeaderValue::from_bytes(user.as_bytes()).ok();
         self
     }
 
-    /// Sends a request to `address` (`host:port`) and reads the whole answer, all within `wait`.
-    /// A request that may be repeated is sent once more if a pooled connection was closed under
-    /// it.
+    /// Sends a request to `address` (`host:port`) and reads the whole response, all within `wait`.
+    /// An idempotent request is retried once if its pooled connection was closed.
     ///
     /// # Errors
-    /// The peer is not reached, not of this cluster, not in time, or refuses; see [`LinkError`].
+    /// The peer is unreachable, belongs to another cluster, times out or rejects the request; see
+    /// [`LinkError`].
     pub async fn request(
         &self,
         address: &str,
@@ -109,8 +107,8 @@ impl Peers {
         timeout(wait, whole).await.unwrap_or_else(|_| Err(LinkError::timed_out(address, wait)))
     }
 
-    /// Sends a request and gives the answer as soon as its head is there, within `wait`; the
-    /// caller reads the body and bounds that.
+    /// Sends a request and returns the response as soon as its head arrives, within `wait`. The
+    /// caller reads the body, with its own limits.
     ///
     /// # Errors
     /// As for [`Peers::request`].
@@ -127,8 +125,8 @@ impl Peers {
         timeout(wait, head).await.unwrap_or_else(|_| Err(LinkError::timed_out(address, wait)))
     }
 
-    /// Sends `length` bytes of `body` by PUT and reads the whole answer. Gives up when nothing of
-    /// the body could be sent, or no answer came after it, for `idle`.
+    /// Uploads `length` bytes of `body` with PUT, and reads the whole response. Times out if the
+    /// upload makes no progress, or no response follows it, for `idle`.
     ///
     /// # Errors
     /// As for [`Peers::request`]; [`LinkError::Broken`] also if the body fails or has another
@@ -164,7 +162,7 @@ impl Peers {
     /// Opens a connection for the actors' sessions to `address` (`host:port`), within `wait`.
     ///
     /// # Errors
-    /// The peer is not reached, not of this cluster, or not in time.
+    /// The peer is unreachable, belongs to another cluster, or times out.
     pub async fn dial_actors(
         &self,
         address: &str,
@@ -177,7 +175,7 @@ impl Peers {
         }
     }
 
-    /// Sends once, and once more if a connection broke and doing so twice is as doing so once.
+    /// Sends a request, and retries it once if the connection broke and the method is idempotent.
     async fn send_again(
         &self,
         address: &str,
@@ -240,7 +238,7 @@ fn request(
     request.body(body).map_err(|error| LinkError::broken(address, &error))
 }
 
-/// An answer that is one: of our protocol, and of a status from 200 to 299.
+/// Accepts only a 2xx response in a supported protocol version.
 async fn check(address: &str, answer: Response<Incoming>) -> Result<Response<Incoming>, LinkError> {
     let agreed = negotiate(answer.headers());
     let ours = agreed.is_ok();
@@ -257,7 +255,7 @@ async fn check(address: &str, answer: Response<Incoming>) -> Result<Response<Inc
     Err(LinkError::Refused { address: address.to_owned(), status, words })
 }
 
-/// What a refusal says: the field `error` of its JSON, or its text.
+/// The message of an error response: the `error` field of its JSON, or its text.
 async fn words(address: &str, answer: Response<Incoming>) -> String {
     #[derive(serde::Deserialize)]
     struct Words {

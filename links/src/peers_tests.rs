@@ -1,4 +1,4 @@
-//! The client against ports that come, go, lie and hang, over real sockets.
+//! Tests the client over real sockets, against servers that restart, misbehave and hang.
 
 use crate::port::{PROTOCOL, PROTOCOL_HEADER};
 use axum::Router;
@@ -50,7 +50,7 @@ impl Peers {
     }
 }
 
-/// Chunks until they are used up; at `None`, nothing more for ever.
+/// Yields its chunks in order, and hangs forever at a `None`.
 struct Chunks(Vec<Option<&'static [u8]>>);
 
 impl Body for Chunks {

@@ -1,6 +1,6 @@
-//! The one port of a node: accepts connections, lets in only who has the cluster's secret, and
-//! hands each to what its protocol names: the actors' sessions or the HTTP router. A stranger is
-//! bounded in time, number and memory; it never reaches anything behind the handshake.
+//! A node's single port. It accepts only peers that hold the cluster's secret, and routes each
+//! connection by ALPN to the actors' sessions or the HTTP router. Unauthenticated peers are limited
+//! in time, number and memory, and never reach anything behind the handshake.
 
 mod handshakes;
 mod refusals;
@@ -23,7 +23,7 @@ use refusals::{Refusal, Refusals};
 
 /// The oldest protocol version of this build; see [`crate::protocol`].
 pub const PROTOCOL: &str = "1";
-/// The header that bears it.
+/// The header that carries it.
 pub const PROTOCOL_HEADER: &str = crate::protocol::OLDEST_HEADER;
 /// How large the body of a request may be, in bytes, unless a route says otherwise
 /// (`axum::extract::DefaultBodyLimit`).
@@ -31,7 +31,7 @@ pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// How many connections may wait in the kernel to be accepted.
 const BACKLOG: u32 = 1024;
-/// How long no connection is accepted after the system refused one, for want of descriptors.
+/// How long to pause after `accept` fails, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
 /// An authenticated connection for the actors' sessions.
@@ -41,7 +41,6 @@ pub struct ActorStream {
     pub peer: SocketAddr,
     /// This node's end.
     pub local: SocketAddr,
-    /// The connection.
     pub stream: TlsStream<TcpStream>,
 }
 
@@ -49,24 +48,23 @@ pub struct ActorStream {
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {listen}: {source}")]
 pub struct PortError {
-    /// The address that was asked for.
+    /// The requested address.
     pub listen: SocketAddr,
-    /// Why not.
     pub source: io::Error,
 }
 
-/// What a port bounds.
+/// The resource limits of a port.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// Handshakes at once; of more the oldest is ended.
+    /// Concurrent handshakes. Beyond that, the oldest is aborted.
     handshakes: usize,
     /// How long a handshake may take.
     handshake: Duration,
-    /// HTTP connections at once; further ones are closed.
+    /// Concurrent HTTP connections. Further ones are closed.
     connections: usize,
     /// How long the head of the next request may take to arrive.
     head: Duration,
-    /// How long requests at hand may still take when the port closes.
+    /// How long requests in flight may still take when the port closes.
     ending: Duration,
 }
 
@@ -86,9 +84,9 @@ pub struct Port {
 }
 
 impl Port {
-    /// Opens `listen` and serves connections from then on: those for the actors go into `actors`
-    /// (and are closed if it is full), those for HTTP are answered by `http`. Port 0 takes any
-    /// free port. To be called within a tokio runtime with I/O and time.
+    /// Listens on `listen`. Actor connections are sent to `actors`, and closed if that channel is
+    /// full. HTTP connections are served by `http`. Port 0 picks a free port. Must be called within
+    /// a tokio runtime with I/O and time enabled.
     ///
     /// # Errors
     /// The address cannot be listened on.
@@ -132,7 +130,7 @@ impl Port {
         self.local
     }
 
-    /// Accepts no more connections, lets requests at hand finish for up to two seconds, and
+    /// Stops accepting connections, lets requests in flight finish for up to two seconds, and
     /// returns once the address is free and all HTTP connections are closed.
     pub async fn close(&self) {
         self.closing.send_replace(true);
@@ -152,7 +150,7 @@ fn listener(listen: SocketAddr) -> io::Result<TcpListener> {
         socket2::Type::STREAM.nonblocking().cloexec(),
         Some(socket2::Protocol::TCP),
     )?;
-    // A node that restarts takes its address again while old connections still linger.
+    // Lets a restarted node bind its address while old connections are in TIME_WAIT.
     #[cfg(unix)]
     socket.set_reuse_address(true)?;
     socket.bind(&listen.into())?;

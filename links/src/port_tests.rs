@@ -1,4 +1,4 @@
-//! The port under strangers, garbage and silence, over real sockets.
+//! Tests the port over real sockets, with unauthenticated, malformed and silent clients.
 
 use std::io::ErrorKind;
 
@@ -144,7 +144,8 @@ async fn who_shows_no_certificate_is_refused() {
     assert!(line.contains("it has another cluster secret, or none"), "{line}");
 }
 
-/// Longer than any test: a peer that waited for a stranger's handshake to time out would never be served.
+/// Longer than any test, so a peer that had to wait for another handshake to time out would never
+/// be served.
 const ENDLESS: Duration = Duration::from_secs(3_600);
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! The cluster's secret: 32 bytes from which every key of the cluster follows. Whoever has them
-//! belongs to the cluster; there is no other way in. It is never shown, logged or sent.
+//! The cluster's secret: 32 bytes from which all its keys are derived. Holding it is the only way
+//! to join the cluster. It is never displayed, logged or sent.
 
 use std::fmt;
 use std::io::{self, Write as _};
@@ -8,38 +8,32 @@ use std::path::{Path, PathBuf};
 /// The length of a secret in bytes.
 pub const SECRET_BYTES: usize = 32;
 
-/// How much of a secret's file is looked at, in bytes: its digits and generous white space.
+/// How much of a secret file is read: enough for the digits and plenty of white space.
 const FILE_BYTES_MAX: u64 = 4096;
 
 /// The secret that all nodes and clients of one cluster share.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret([u8; SECRET_BYTES]);
 
-/// Why there is no secret.
+/// Why a secret could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// What was given is not a secret.
+    /// The text is not a valid secret.
     #[error("a cluster secret is 64 hex digits, not {found}")]
     Malformed {
-        /// What was found, without showing it.
+        /// A description of the text that does not reveal it.
         found: String,
     },
     /// A file does not hold a secret.
     #[error("{} holds no cluster secret: expected 64 hex digits, found {found}", path.display())]
     NotInFile {
-        /// The file.
         path: PathBuf,
-        /// What was found, without showing it.
+        /// A description of the contents that does not reveal them.
         found: String,
     },
     /// A file cannot be read.
     #[error("cannot read the cluster secret {}, a file with 64 hex digits: {source}", path.display())]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Unreadable { path: PathBuf, source: io::Error },
 }
 
 impl Secret {
@@ -54,11 +48,10 @@ impl Secret {
         Self(bytes)
     }
 
-    /// The secret that 64 hex digits, in either case, stand for; white space around them is
-    /// ignored.
+    /// Parses 64 hex digits of either case. Surrounding white space is ignored.
     ///
     /// # Errors
-    /// What was found instead. The digits themselves are never in the error.
+    /// The text is malformed. The error never contains its digits.
     pub fn from_hex(digits: &str) -> Result<Self, SecretError> {
         parse(digits).map(Self).map_err(|found| SecretError::Malformed { found })
     }
@@ -101,14 +94,14 @@ impl Secret {
         file.sync_all()
     }
 
-    /// The key for one purpose: keys for different purposes say nothing about each other, nor
-    /// about the secret. Source: BLAKE3 paper, section 6.2, key derivation.
+    /// Derives the key for one purpose. Keys reveal nothing about each other or the secret. Source:
+    /// BLAKE3 paper, section 6.2, key derivation.
     #[must_use]
     pub fn derive(&self, purpose: &str) -> [u8; 32] {
         blake3::derive_key(&format!("wallaby 2026 {purpose}"), &self.0)
     }
 
-    /// The name of the cluster of this secret: 16 hex digits, which may be shown.
+    /// A public identifier derived from the secret: 16 hex digits.
     #[must_use]
     pub fn cluster_id(&self) -> String {
         blake3::Hash::from(self.derive("cluster id")).to_hex()[..16].to_owned()
@@ -121,7 +114,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The bytes, or what is wrong with the text in words that do not show it.
+/// Parses a secret. The error describes the problem without revealing the text.
 fn parse(text: &str) -> Result<[u8; SECRET_BYTES], String> {
     let digits = text.trim();
     if digits.is_empty() {
@@ -134,8 +127,8 @@ fn parse(text: &str) -> Result<[u8; SECRET_BYTES], String> {
     bytes.map(Into::into).map_err(|_| format!("{} hex digits", digits.len()))
 }
 
-/// Whether others than this process's user can read a file that is its own to close. One that is
-/// mounted into a container belongs to somebody else.
+/// Whether other users can read a file that this process's user owns. A file with another owner,
+/// such as one mounted into a container, is not reported.
 #[cfg(unix)]
 fn is_open(path: &Path) -> io::Result<bool> {
     use std::os::unix::fs::MetadataExt;

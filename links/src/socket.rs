@@ -1,5 +1,5 @@
-//! What every TCP socket of a link is set to, so that a connection to a peer that is cut off or
-//! frozen fails within seconds instead of minutes.
+//! TCP socket options that make a connection to a partitioned or frozen peer fail within seconds
+//! instead of minutes.
 
 use std::io;
 use std::time::Duration;
@@ -7,15 +7,15 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// How long data may stay unacknowledged, or a peer's window shut, before a connection fails.
+/// How long data may stay unacknowledged, or a peer's window closed, before a connection fails.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
 
-/// After how long a silence a peer is probed, and how often then.
+/// The idle time before keepalive probes start and, below, their interval and number.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(5);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(2);
 const KEEPALIVE_TRIES: u32 = 3;
 
-/// Sets what all links need: no delay of small messages, probes in silence, failure in seconds.
+/// Sets `TCP_NODELAY`, keepalive and, on Linux, `TCP_USER_TIMEOUT`.
 pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);

@@ -1,4 +1,4 @@
-//! What the tests of links share: a served port on loopback, and a log to read.
+//! Helpers for this crate's tests: identities, a loopback address, and a log capture.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -12,18 +12,18 @@ use tracing::{Event, Metadata, Subscriber};
 use crate::secret::Secret;
 use crate::tls::Identity;
 
-/// Any free port of loopback.
+/// Any free loopback port.
 pub(crate) const ANYWHERE: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
-/// How long a test waits for what must come.
+/// How long a test waits for an expected event.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) fn identity(secret: &Secret) -> Arc<Identity> {
     Arc::new(Identity::new(secret).unwrap())
 }
 
-/// The lines that were logged on this thread while it is the default subscriber.
+/// Captures the lines logged on this thread while it is the default subscriber.
 #[derive(Clone, Default)]
 pub(crate) struct Log(Arc<Mutex<Vec<String>>>);
 

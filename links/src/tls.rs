@@ -1,6 +1,6 @@
-//! Who a process is towards its peers: a certificate that the cluster's authority signed. The
-//! authority's key follows from the secret, so every process signs for itself, and whoever shows
-//! a certificate of that authority has the secret. Both sides of a connection must show one.
+//! Mutual TLS identities. The key of the cluster's certificate authority is derived from the
+//! secret, so every process signs its own certificate, and a valid certificate proves possession of
+//! the secret. Both sides of a connection must present one.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::secret::Secret;
 
-/// The protocol of the actors' sessions, as connections name it (ALPN).
+/// The ALPN protocol of the actors' sessions.
 pub const ALPN_ACTORS: &[u8] = b"wallaby-actors/1";
 /// The protocol of everything else (ALPN).
 pub const ALPN_HTTP: &[u8] = b"http/1.1";
@@ -40,13 +40,13 @@ pub struct Identity {
     authority: CertificateDer<'static>,
 }
 
-/// Why there is no identity.
+/// Why an identity could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A key or certificate cannot be made.
     #[error("cannot create a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
-    /// The certificates do not make a configuration.
+    /// The TLS configuration is invalid.
     #[error("cannot set up TLS: {0}")]
     Setup(#[from] rustls::Error),
     /// The verification of peers cannot be set up.
@@ -55,10 +55,10 @@ pub enum TlsError {
 }
 
 impl Identity {
-    /// A fresh certificate for this process, signed by the authority that follows from `secret`.
+    /// Creates a fresh certificate for this process, signed by the authority derived from `secret`.
     ///
     /// # Errors
-    /// The cryptography refuses; that does not depend on the secret.
+    /// A cryptographic operation failed. That does not depend on the secret.
     pub fn new(secret: &Secret) -> Result<Self, TlsError> {
         let cluster = secret.cluster_id();
         let authority_key = authority_key(secret)?;
@@ -82,8 +82,8 @@ impl Identity {
         })
     }
 
-    /// The same for a program that reads files: the authority's certificate, one of its own, and the
-    /// key to that, all in PEM. Whoever has the key can do everything in the cluster.
+    /// PEM files for an external client: the CA certificate, a client certificate, and its private
+    /// key. The key grants full access to the cluster.
     ///
     /// # Errors
     /// As [`Identity::new`].
@@ -91,7 +91,7 @@ impl Identity {
         let authority_key = authority_key(secret)?;
         let authority = authority_params(&secret.cluster_id());
         let authority_certificate = authority.self_signed(&authority_key)?;
-        // Not every program reads the form in which Ed25519 keys are written here.
+        // Not every client can read the encoding of our Ed25519 keys.
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let issuer = Issuer::from_params(&authority, &authority_key);
         let certificate = leaf_params()?.signed_by(&key, &issuer)?;
@@ -109,25 +109,25 @@ impl Identity {
         &self.cluster
     }
 
-    /// What accepts connections of both protocols.
+    /// The acceptor for both ALPN protocols.
     #[must_use]
     pub fn acceptor(&self) -> tokio_rustls::TlsAcceptor {
         Arc::clone(&self.server).into()
     }
 
-    /// What opens connections for HTTP.
+    /// The connector for HTTP.
     #[must_use]
     pub fn http_connector(&self) -> tokio_rustls::TlsConnector {
         Arc::clone(&self.client_http).into()
     }
 
-    /// What opens connections for the actors.
+    /// The connector for the actors' sessions.
     #[must_use]
     pub fn actors_connector(&self) -> tokio_rustls::TlsConnector {
         Arc::clone(&self.client_actors).into()
     }
 
-    /// The name that every peer's certificate bears.
+    /// The server name in every peer's certificate.
     #[must_use]
     pub fn server_name() -> ServerName<'static> {
         ServerName::try_from(SERVER_NAME).expect("the fixed name is a DNS name")
@@ -161,7 +161,7 @@ fn authority_key(secret: &Secret) -> Result<KeyPair, rcgen::Error> {
     KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(pkcs8), &PKCS_ED25519)
 }
 
-/// The same in every process, to the byte.
+/// The CA's parameters, byte-identical in every process.
 fn authority_params(cluster: &str) -> CertificateParams {
     let mut params = validity(CertificateParams::default());
     params.distinguished_name = DistinguishedName::new();
@@ -183,8 +183,8 @@ fn leaf_params() -> Result<CertificateParams, rcgen::Error> {
     Ok(params)
 }
 
-/// Certificates live as long as their process, and who can make one has the secret. Dates would
-/// add nothing but nodes that are refused because a clock is wrong.
+/// Makes a certificate valid forever. It lives only as long as its process, and creating one
+/// requires the secret, so an expiry date would only reject nodes with a wrong clock.
 fn validity(mut params: CertificateParams) -> CertificateParams {
     params.not_before = rcgen::date_time_ymd(1970, 1, 1);
     params.not_after = rcgen::date_time_ymd(4096, 1, 1);
@@ -206,7 +206,8 @@ fn server_config(
         .with_client_cert_verifier(verifier)
         .with_single_cert(own.chain(), own.key())?;
     config.alpn_protocols = vec![ALPN_ACTORS.to_vec(), ALPN_HTTP.to_vec()];
-    // Every connection shows its certificate again: a full handshake takes a millisecond.
+    // Disable resumption, so that every connection presents its certificate. A full handshake takes
+    // a millisecond.
     config.send_tls13_tickets = 0;
     Ok(config)
 }

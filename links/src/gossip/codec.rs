@@ -1,10 +1,9 @@
-//! Chitchat's messages to bytes and back.
+//! Encodes and decodes chitchat's messages.
 //!
-//! Chitchat keeps its encoding to itself; only its own UDP socket uses it. So one such socket
-//! stands on the loopback interface, with a pipe (a second socket) at its other end: what is sent
-//! to the pipe comes out as bytes, what the pipe sends comes out as a message. The pipe is
-//! connected, so the kernel keeps others' datagrams from it; chitchat's socket is not, so what
-//! does not come from the pipe is dropped by its source address.
+//! Chitchat's encoding is private to its own UDP socket. So one such socket is opened on the
+//! loopback interface, paired with a plain socket, the pipe. A message sent to the pipe comes out
+//! as bytes, and bytes sent by the pipe come out as a message. The pipe is connected, so the kernel
+//! filters out foreign datagrams. Chitchat's socket is not, so those are dropped by source address.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -20,14 +19,14 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-/// The longest datagram chitchat makes, bytes.
+/// The size of chitchat's largest datagram.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 65_507;
 
-/// How long to wait for bytes to cross the loopback. The kernel hands them over within the sending
-/// call, so this passes only if they are refused: no room in the buffer, or not decodable.
+/// How long to wait for bytes to cross the loopback. The kernel delivers them during the send call,
+/// so this expires only if the buffer is full or they cannot be decoded.
 const CROSSING: Duration = Duration::from_millis(100);
 
-/// The two sockets.
+/// The pair of loopback sockets.
 pub(crate) struct Codec {
     inside: ChitchatSocket,
     pipe: UdpSocket,
@@ -35,15 +34,13 @@ pub(crate) struct Codec {
     buffer: Box<[u8]>,
 }
 
-/// Bytes on their way to become a message; kept by the caller, because [`Codec::decode`] may be
-/// cancelled half-way.
+/// The state of one decoding. The caller owns it so that [`Codec::decode`] is cancel-safe.
 pub(crate) struct Decoding {
     bytes: Vec<u8>,
     crossing_until: Option<Instant>,
 }
 
 impl Decoding {
-    /// Of `bytes`.
     pub(crate) fn of(bytes: Vec<u8>) -> Decoding {
         Decoding { bytes, crossing_until: None }
     }
@@ -60,17 +57,17 @@ impl Codec {
         Ok(Codec { inside, pipe, pipe_address, buffer: vec![0; MESSAGE_BYTES_MAX].into() })
     }
 
-    /// The bytes of `envelope`; nothing if they got lost on the way.
+    /// Encodes `envelope`; `None` if the datagram was lost.
     pub(crate) async fn encode(&mut self, envelope: ChitchatEnvelope) -> Option<&[u8]> {
-        // What a wait that was given up left behind must not be taken for this message.
+        // Discard leftovers of an earlier call that timed out.
         while self.pipe.try_recv(&mut self.buffer).is_ok() {}
         let sent = self.inside.send(self.pipe_address, envelope).await.ok()?.num_bytes_sent;
         let received = timeout(CROSSING, self.pipe.recv(&mut self.buffer)).await.ok()?.ok()?;
         (received == sent).then(|| &self.buffer[..received])
     }
 
-    /// The message in `decoding`; nothing if there is none in it. May be cancelled, and is then to
-    /// be called again with the same `decoding`.
+    /// Decodes a message; `None` if the bytes are invalid. If cancelled, call it again with the
+    /// same `decoding`.
     pub(crate) async fn decode(&mut self, decoding: &mut Decoding) -> Option<ChitchatEnvelope> {
         let until = match decoding.crossing_until {
             Some(until) => until,

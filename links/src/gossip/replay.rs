@@ -1,11 +1,11 @@
-//! Which datagrams were let in before: a sliding window of counters for each sender.
+//! Replay protection: a sliding window of counters for each sender.
 //!
-//! By counters and not by time, since the clocks of a cluster may jump by hours. A sender counts
-//! its datagrams to all nodes together, some 60 a second, so [`WINDOW`] spans about a minute: what
-//! is older is refused unseen. A sender that is not known is let in with whatever counter comes
-//! first. So somebody who recorded datagrams of an earlier life can play them to a node that has
-//! just started, and make that life look alive to it for as long as the record lasts; gossip is a
-//! hint, and a newer life of the same node takes precedence.
+//! It uses counters instead of time, because a cluster's clocks may jump by hours. A sender has one
+//! counter for all its datagrams, about 60 a second, so [`WINDOW`] spans about a minute. Anything
+//! older is rejected. An unknown sender is accepted with any counter. So an attacker can replay
+//! recorded datagrams of an earlier incarnation to a freshly started node, and make that
+//! incarnation look alive while the recording lasts. That is tolerable: gossip is only a hint, and
+//! a newer incarnation of the same node takes precedence.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -19,10 +19,10 @@ pub(crate) const WINDOW: u64 = 4096;
 const WORD_BITS: u64 = 64;
 const WORDS: usize = (WINDOW / WORD_BITS) as usize;
 
-/// How many senders are remembered; the one not heard for longest gives way.
+/// How many senders are remembered. The least recently heard is evicted.
 const SESSIONS_MAX: usize = 1024;
 
-/// The counters seen of each sender.
+/// The counters seen from each sender.
 #[derive(Default)]
 pub(crate) struct Replays {
     sessions: HashMap<Session, Heard>,
@@ -34,7 +34,7 @@ struct Heard {
 }
 
 impl Replays {
-    /// Lets `opened` in, once.
+    /// Accepts `opened` unless it is a replay or too old.
     pub(crate) fn admit(&mut self, now: Instant, opened: &Opened) -> Result<(), Refusal> {
         if self.sessions.len() >= SESSIONS_MAX && !self.sessions.contains_key(&opened.session) {
             self.forget_oldest();
@@ -61,8 +61,8 @@ impl Replays {
     }
 }
 
-/// The newest counter of a sender, and which of those just below it were seen. A counter's bit has
-/// the place `counter % WINDOW`.
+/// A sender's newest counter, and a bitmap of those just below it that were seen, indexed by
+/// `counter % WINDOW`.
 struct Window {
     newest: u64,
     seen: Box<[u64; WORDS]>,
@@ -108,7 +108,7 @@ impl Window {
     }
 }
 
-/// The word and the bit in it that stand for `counter`.
+/// The word index and bit mask of `counter`.
 fn place(counter: u64) -> (usize, u64) {
     let place = counter % WINDOW;
     ((place / WORD_BITS) as usize, 1 << (place % WORD_BITS))

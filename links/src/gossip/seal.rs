@@ -1,59 +1,58 @@
 //! Sealed datagrams: XChaCha20-Poly1305 around the bytes of a gossip message.
 //!
-//! Layout: `WG`, format `1` (these three are authenticated, not encrypted), 24 bytes of nonce,
-//! then sealed: 16 bytes of session, 8 bytes of counter (little endian), the message; 16 bytes of
-//! tag. Nonces are random, since a process that is copied while it runs (a restored snapshot)
-//! would use the counters of its original again. Nothing here reads a clock or a socket.
+//! Layout: `WG` and format `1` (authenticated, not encrypted), a 24-byte nonce, the ciphertext, and
+//! a 16-byte tag. The plaintext is a 16-byte session, an 8-byte little-endian counter, and the
+//! message. Nonces are random, because a process restored from a VM snapshot would reuse its
+//! counters. Nothing here reads a clock or a socket.
 
 use chacha20poly1305::{
     KeyInit, XChaCha20Poly1305, XNonce,
     aead::{Aead, Payload},
 };
 
-/// What every datagram begins with: two letters and the number of the format.
+/// The magic bytes and format version that start every datagram.
 const HEADER: [u8; 3] = [b'W', b'G', 1];
 const NONCE_BYTES: usize = 24;
 const SESSION_BYTES: usize = 16;
 const COUNTER_BYTES: usize = 8;
 const TAG_BYTES: usize = 16;
 
-/// How much longer a sealed datagram is than the message in it, bytes.
+/// How much longer a sealed datagram is than its message.
 pub const OVERHEAD_BYTES: usize =
     HEADER.len() + NONCE_BYTES + SESSION_BYTES + COUNTER_BYTES + TAG_BYTES;
 
-/// One run of one sender, drawn at random when it starts: its counters belong together.
+/// A random id that a sender picks at startup. Counters are scoped to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Session(pub [u8; SESSION_BYTES]);
 
-/// What a datagram holds that a member of the cluster sealed.
+/// The contents of an authenticated datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
-    /// Who sealed it.
+    /// The sender's session.
     pub session: Session,
-    /// Which of the sender's datagrams it is, from 1.
+    /// The datagram's sequence number in that session, from 1.
     pub counter: u64,
-    /// The message.
     pub message: Vec<u8>,
 }
 
-/// Why a datagram is not let in.
+/// Why a datagram is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Refusal {
-    /// It does not begin like one of ours, or is too short to be one.
+    /// It has the wrong header, or is too short.
     #[error("not gossip of this cluster's format")]
     Foreign,
-    /// It looks like one of ours, but the seal does not open.
+    /// It has the right header, but authentication fails.
     #[error("authenticated with a different cluster secret")]
     OtherSecret,
-    /// It was let in before, or is too old to tell.
+    /// It is a replay, or too old to check.
     #[error("replayed, or delayed by more than a minute")]
     Repeated,
-    /// The seal opens, but what is in it is no gossip message.
+    /// It is authentic, but contains no valid gossip message.
     #[error("authenticated, but not a valid gossip message")]
     Undecodable,
 }
 
-/// The cluster's key, ready to seal and to open.
+/// The AEAD cipher with the cluster's key.
 #[derive(Clone)]
 pub struct Seal(XChaCha20Poly1305);
 
@@ -64,9 +63,9 @@ impl Seal {
         Seal(XChaCha20Poly1305::new(key.into()))
     }
 
-    /// The datagram that holds `message`. `nonce` must never be used twice with one key.
+    /// Encrypts `message` into a datagram. `nonce` must never be reused with the same key.
     ///
-    /// Returns nothing only for a message of more than 256 GiB, which the cipher cannot seal.
+    /// Returns `None` only for a message of more than 256 GiB, the cipher's limit.
     #[must_use]
     pub fn close(
         &self,
@@ -88,7 +87,7 @@ impl Seal {
         Some(datagram)
     }
 
-    /// What `datagram` holds. Accepts any bytes.
+    /// Authenticates and decrypts `datagram`. Safe to call on any bytes.
     ///
     /// # Errors
     /// [`Refusal::Foreign`] or [`Refusal::OtherSecret`].

@@ -1,5 +1,5 @@
-//! The addresses at which a cluster may be found: looked up by name, again and again, since a name
-//! may resolve later than this node starts, or to another address tomorrow.
+//! Resolves the seed addresses periodically, because a name may only resolve after this node has
+//! started, or change its address later.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,16 +12,15 @@ use tokio::{net::lookup_host, sync::Notify, task::JoinSet, time::timeout};
 use tracing::{info, warn};
 use wallaby_util::backoff::Backoff;
 
-/// How long one look-up may take.
 const LOOKUP: Duration = Duration::from_secs(5);
-/// How long an answer is used.
+/// How long a resolved address is cached.
 const REFRESH: Duration = Duration::from_secs(10);
-/// How long to wait after the first look-up that failed; twice as long after each further one.
+/// The initial backoff after a failed lookup. It doubles with each further failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 
 type Found = Arc<Mutex<BTreeMap<String, BTreeSet<SocketAddr>>>>;
 
-/// The seeds and where they were last found. Dropping it ends the look-ups.
+/// The seeds and their latest addresses. Dropping it stops the lookups.
 pub(crate) struct Seeds {
     found: Found,
     news: Arc<Notify>,
@@ -29,7 +28,7 @@ pub(crate) struct Seeds {
 }
 
 impl Seeds {
-    /// Begins to look up `seeds`, on the runtime of the caller.
+    /// Starts resolving `seeds` on the caller's runtime.
     pub(crate) fn look_up(seeds: &[String]) -> Seeds {
         let (found, news) = (Found::default(), Arc::<Notify>::default());
         let mut lookups = JoinSet::new();
@@ -46,12 +45,12 @@ impl Seeds {
         Seeds { found, news, _lookups: lookups }
     }
 
-    /// Wakes whoever waits when a seed is found at another address than before.
+    /// Notified when a seed resolves to different addresses.
     pub(crate) fn news(&self) -> Arc<Notify> {
         Arc::clone(&self.news)
     }
 
-    /// Where the seeds are, as far as is known.
+    /// The currently known addresses of the seeds.
     pub(crate) fn addresses(&self) -> BTreeSet<SocketAddr> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         found.values().flatten().copied().collect()
@@ -66,7 +65,7 @@ pub(crate) fn is_well_formed(seed: &str) -> bool {
         })
 }
 
-/// Finds where `host` (`host:port`) is.
+/// Resolves `host:port`, with a timeout.
 pub(crate) async fn resolve(host: &str) -> Result<BTreeSet<SocketAddr>, String> {
     match timeout(LOOKUP, lookup_host(host)).await {
         Ok(Ok(addresses)) => {
@@ -103,7 +102,7 @@ async fn keep_looking_up(seed: String, found: Found, news: Arc<Notify>) {
     }
 }
 
-/// Whether the addresses are others than before.
+/// Stores a seed's addresses, and returns whether they changed.
 fn store(found: &Found, seed: &str, addresses: BTreeSet<SocketAddr>) -> bool {
     let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
     found.insert(seed.to_owned(), addresses.clone()) != Some(addresses)

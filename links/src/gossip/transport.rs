@@ -1,6 +1,5 @@
-//! The socket on which gossip travels: seals what chitchat sends, opens what arrives, lets each
-//! datagram in once, counts and reports what it refuses. It never gives up: an error of one
-//! datagram says nothing about the next.
+//! The gossip socket. It seals what chitchat sends, opens incoming datagrams, filters replays, and
+//! counts and logs rejections. An error affects only one datagram and never stops the transport.
 
 use std::{
     io,
@@ -29,10 +28,10 @@ use super::{
     seal::{OVERHEAD_BYTES, Opened, Refusal, Seal, Session},
 };
 
-/// How long to rest after the socket failed to receive.
+/// How long to pause after a receive error.
 const REST: Duration = Duration::from_millis(50);
 
-/// Hands chitchat the socket that is already bound, once.
+/// Hands an already bound socket to chitchat. It can be opened only once.
 pub(crate) struct SealedTransport {
     bound: Mutex<Option<net::UdpSocket>>,
     key: [u8; 32],
@@ -40,7 +39,7 @@ pub(crate) struct SealedTransport {
 }
 
 impl SealedTransport {
-    /// Over `bound`; counts in `refused` what is not let in.
+    /// A transport over `bound` that counts rejected datagrams in `refused`.
     pub(crate) fn new(
         bound: net::UdpSocket,
         key: [u8; 32],
@@ -85,7 +84,8 @@ struct Sealed {
     refusals: Complaints<SocketAddr>,
     unsendable: Complaints<SocketAddr>,
     buffer: Box<[u8]>,
-    /// What was let in and is not yet handed over: `recv` may be cancelled between the two.
+    /// A datagram that was accepted but is not decoded yet. Kept here so that `recv` is
+    /// cancel-safe.
     arriving: Option<(SocketAddr, Decoding, usize)>,
 }
 
@@ -135,7 +135,7 @@ impl Socket for Sealed {
 }
 
 impl Sealed {
-    /// Sends `envelope` sealed; returns how many bytes that were.
+    /// Seals and sends `envelope`, and returns the number of bytes sent.
     async fn send_sealed(
         &mut self,
         to: SocketAddr,
@@ -155,7 +155,7 @@ impl Sealed {
         self.wire.send_to(&datagram, to).await
     }
 
-    /// The next datagram that is let in; nothing if the next is not.
+    /// Receives one datagram; `None` if it is rejected.
     async fn admit_next(&mut self) -> Option<(SocketAddr, Decoding, usize)> {
         let (length, from) = match self.wire.recv_from(&mut self.buffer).await {
             Ok(received) => received,

@@ -1,7 +1,7 @@
-//! Who is a member and how it is: what the failure detector sees, turned into changes.
+//! Turns the failure detector's observations into membership changes.
 //!
-//! A state machine without clock or socket: `View::look` takes what is seen now and returns what
-//! has changed. It holds one life (boot) of each name.
+//! A state machine without clock or socket: [`View::look`] takes the current observations and
+//! returns the changes. It tracks one incarnation per name.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -13,47 +13,46 @@ use super::{Change, Liveness, Member};
 /// How long a member is suspected without a heartbeat before it counts as left.
 pub const LEFT_AFTER: Duration = Duration::from_millis(750);
 
-/// How long suspicion is withheld after this process was found to have stood still.
+/// How long failure detection is suspended after this process has stalled.
 pub const DISTRUST: Duration = Duration::from_secs(2);
 
-/// How long a life must have left before one with an *older* boot may take its name: longer than
-/// the failure detector needs to see that the older one is dead. A boot comes from a clock that
-/// may have been set back between two starts.
+/// How long an incarnation must have been gone before one with an *older* number may take its name.
+/// It is longer than the failure detector needs to see that the older one is dead. Incarnation
+/// numbers come from a clock, which may have been set back between two starts.
 const OLDER_BOOT_AFTER: Duration = Duration::from_secs(2);
 
-/// The key under which a node says how to reach it.
+/// The key of a node's address.
 pub(crate) const ADDRESS_KEY: &str = "address";
-/// The key under which a node says that it leaves, by the value [`LEFT`].
+/// The key by which a node announces that it is leaving, with the value [`LEFT`].
 pub(crate) const STATE_KEY: &str = "state";
-/// What a node that leaves sets [`STATE_KEY`] to.
+/// The value of [`STATE_KEY`] for a node that is leaving.
 pub(crate) const LEFT: &str = "left";
 
-/// The key under which a node says which one it is. Lives of one name with different values are of
-/// different nodes, and of those the one that is there keeps the name.
+/// The key of a node's id. Incarnations with the same name but different ids are different nodes,
+/// and the one that is already live keeps the name.
 pub const NODE_KEY: &str = "id";
 
-/// The keys under which a node names its cluster, says whether that exists (by the value [`FOUNDED`]),
-/// and names the cluster that it continues.
+/// The key of a node's cluster id.
 pub const CLUSTER_KEY: &str = "cluster";
-/// See [`CLUSTER_KEY`].
+/// The key that says whether that cluster is established, with the value [`FOUNDED`].
 pub const FOUNDED_KEY: &str = "founded";
-/// See [`CLUSTER_KEY`].
+/// The key of the cluster that this one replaces after a forced recovery.
 pub const AFTER_KEY: &str = "after";
-/// What [`FOUNDED_KEY`] has for a cluster that exists.
+/// The value of [`FOUNDED_KEY`] for an established cluster.
 pub const FOUNDED: &str = "yes";
 
-/// What is seen of one life of one node.
+/// What chitchat currently knows about one incarnation of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Sighting {
     pub(crate) name: String,
     pub(crate) boot: u64,
-    /// Whether the failure detector takes it for alive.
+    /// Whether the failure detector considers it alive.
     pub(crate) live: bool,
-    /// Its newest heartbeat that is known here.
+    /// Its latest known heartbeat.
     pub(crate) heartbeat: u64,
     /// The version of its values.
     pub(crate) version: u64,
-    /// All its values; nothing if they are those of [`View::version`].
+    /// All its values; `None` if they are unchanged since [`View::version`].
     pub(crate) values: Option<BTreeMap<String, String>>,
 }
 
@@ -62,8 +61,9 @@ pub(crate) struct View {
     own: Life,
     lives: BTreeMap<String, Life>,
     trusting_from: Option<Instant>,
-    /// Others with this node's name by their boots: another node, one that runs with a copy of this one's
-    /// data, or an earlier life of this one that still looks alive. Only asking them tells which.
+    /// Other members with this node's name, by incarnation number: a different node, one running on
+    /// a copy of this node's data, or an earlier incarnation that still looks alive. Only
+    /// contacting them tells which.
     pub(crate) namesakes: BTreeMap<u64, Member>,
 }
 
@@ -84,21 +84,21 @@ enum State {
 }
 
 impl View {
-    /// The view of `own`, which is alone.
+    /// A view that contains only `own`.
     pub(crate) fn new(own: Member) -> View {
         let own =
             Life { member: own, leaving: false, version: 0, heartbeat: 0, state: State::Alive };
         View { own, lives: BTreeMap::new(), trusting_from: None, namesakes: BTreeMap::new() }
     }
 
-    /// The version of the values that are known of this life, if it is the one that is held.
+    /// The version of this incarnation's known values, if it is the tracked one.
     pub(crate) fn version(&self, name: &str, boot: u64) -> Option<u64> {
         let life = if self.is_own(name, boot) { &self.own } else { self.lives.get(name)? };
         (life.member.boot == boot).then_some(life.version)
     }
 
-    /// Takes note that this process has stood still: for [`DISTRUST`], silence of others says
-    /// nothing about them. That a node leaves, and a newer boot, still count: they are no silence.
+    /// Suspends failure detection for [`DISTRUST`] after this process has stalled, because the
+    /// silence of others then means nothing. Explicit leaves and newer incarnations still count.
     pub(crate) fn distrust(&mut self, now: Instant) {
         self.trusting_from = Some(now + DISTRUST);
         for life in self.lives.values_mut() {
@@ -108,19 +108,19 @@ impl View {
         }
     }
 
-    /// Everybody by name, this node included.
+    /// All members by name, including this node.
     pub(crate) fn members(&self) -> Vec<(Member, Liveness)> {
         let mut members: Vec<_> = self.lives.values().chain([&self.own]).map(Life::shown).collect();
         members.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
         members
     }
 
-    /// Whether anybody else is alive.
+    /// Whether any other member is alive.
     pub(crate) fn has_company(&self) -> bool {
         self.lives.values().any(|life| life.state == State::Alive)
     }
 
-    /// What has changed, given everything that is seen at `now`.
+    /// Applies a complete set of observations, and returns the changes.
     pub(crate) fn look(&mut self, now: Instant, sightings: Vec<Sighting>) -> Vec<Change> {
         let trusting = self.trusting_from.is_none_or(|from| now >= from);
         let mut changes = Vec::new();
@@ -155,7 +155,7 @@ impl View {
         changes
     }
 
-    /// What has changed about one name, of which several lives may be seen.
+    /// Applies the observations of one name, which may cover several incarnations.
     fn look_at(
         &mut self,
         now: Instant,
@@ -190,8 +190,8 @@ impl View {
         }
     }
 
-    /// Whether it is of another cluster, one that has nothing to do with this node's own. The same secret
-    /// lets its gossip in, and its names are its own affair.
+    /// Whether it belongs to an unrelated cluster. A shared secret lets its gossip through, but its
+    /// names are a separate namespace.
     fn is_stranger(&self, sighting: &Sighting) -> bool {
         let held = self.lives.get(&sighting.name);
         let held = held.filter(|life| life.member.boot == sighting.boot);
@@ -211,14 +211,14 @@ impl View {
     }
 }
 
-/// The cluster that a node belongs to, if that exists.
+/// The cluster that a node belongs to, if it is established.
 fn cluster_of(values: &BTreeMap<String, String>) -> Option<&String> {
     let exists = values.get(FOUNDED_KEY).is_some_and(|founded| founded == FOUNDED);
     values.get(CLUSTER_KEY).filter(|_| exists)
 }
 
 impl Life {
-    /// The life that `sighting` shows, if it is alive, has said how to reach it and has not left.
+    /// Starts tracking an incarnation, if it is alive, has an address and has not left.
     fn beginning(sighting: &Sighting) -> Option<Life> {
         let values = sighting.values.as_ref()?;
         if !sighting.live || !values.contains_key(ADDRESS_KEY) {
@@ -236,7 +236,7 @@ impl Life {
         (!life.leaving).then_some(life)
     }
 
-    /// Takes over values and version; returns whether the values are others than before.
+    /// Copies the values and version, and returns whether the values changed.
     fn learn(&mut self, sighting: Sighting) -> bool {
         self.version = sighting.version;
         self.heartbeat = sighting.heartbeat;
@@ -249,7 +249,7 @@ impl Life {
         !same
     }
 
-    /// Moves on with what is seen of this life.
+    /// Advances the liveness state machine with a new observation.
     fn follow(
         &mut self,
         now: Instant,
@@ -303,13 +303,13 @@ impl Life {
         Change::Left { name: self.member.name.clone(), boot: self.member.boot }
     }
 
-    /// Whether it is a life of the node that `sighting` shows, as far as both say which one they are.
+    /// Whether `sighting` has the same node id.
     fn is_of(&self, sighting: &Sighting) -> bool {
         let other = sighting.values.as_ref().and_then(|values| values.get(NODE_KEY));
         self.member.values.get(NODE_KEY) == other
     }
 
-    /// Whether a living `other` of the same name counts instead of this one.
+    /// Whether a live `other` with the same name replaces this incarnation.
     fn gives_way_to(&self, other: &Sighting, now: Instant) -> bool {
         let newer = other.boot > self.member.boot;
         match self.state {

@@ -1,4 +1,4 @@
-//! The thread on which gossip runs: chitchat's server, the ticks that watch it, the commands.
+//! The gossip thread: runs chitchat's server, polls its state and handles commands.
 
 use std::{
     collections::BTreeSet,
@@ -28,54 +28,54 @@ use super::{
     view::{ADDRESS_KEY, LEFT, STATE_KEY, Sighting, View},
 };
 
-/// How often a node speaks to others, and what the failure detector takes for the usual interval
-/// until it has measured.
+/// How often a node gossips. Also the failure detector's initial estimate of the heartbeat
+/// interval.
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
-/// Longer intervals between heartbeats than this are no measure of the usual one.
+/// Longer heartbeat intervals are ignored as outliers.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How many intervals the failure detector averages over.
 const SAMPLES: usize = 200;
-/// A node is suspected after this many times the usual interval.
+/// The phi accrual threshold: a node is suspected after this many mean intervals.
 const PHI: f64 = 8.0;
-/// How long the dead are remembered.
+/// How long dead nodes are remembered.
 const GRACE: Duration = Duration::from_secs(600);
 
-/// How often this thread looks at what chitchat knows.
+/// How often this thread polls chitchat's state.
 const TICK: Duration = Duration::from_millis(50);
-/// A longer gap between two looks means that this process, not the others, stood still.
+/// A longer gap between two polls means that this process stalled, not the others.
 const STANDSTILL: Duration = Duration::from_millis(500);
-/// How often seeds are spoken to that are not known as members.
+/// How often seeds that are not live members are contacted.
 const CONTACT: Duration = Duration::from_millis(500);
-/// How long to be alone before saying so, and before saying so again.
+/// How long the node is alone before the first warning and, below, between later ones.
 const ALONE_FIRST: Duration = Duration::from_secs(10);
 const ALONE_AGAIN: Duration = Duration::from_secs(60);
 /// How often, and how far apart, others are told that the node leaves.
 const LEAVING_TIMES: usize = 3;
 const LEAVING_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What the handle asks of the thread.
+/// A command from the handle to the thread.
 pub(crate) enum Command {
-    /// Tell others a value.
+    /// Gossip a key-value pair.
     Set(String, String),
-    /// Send changes there from now on.
+    /// Send membership changes to this channel from now on.
     Subscribe(mpsc::UnboundedSender<Change>),
-    /// Tell others that the node leaves, and end.
+    /// Announce that the node is leaving, and stop.
     Leave,
-    /// Stand still, as a stopped process does, until the other end is dropped.
+    /// Block, like a stopped process, until the sender is dropped.
     #[cfg(test)]
     Freeze(std::sync::mpsc::Receiver<()>),
 }
 
-/// What the thread lets the handle see.
+/// The state that the thread shares with the handle.
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) members: Mutex<Vec<(Member, Liveness)>>,
     pub(crate) refused: Arc<AtomicU64>,
-    /// How often this thread was found to have stood still.
+    /// How often this thread has stalled.
     pub(crate) standstills: AtomicU64,
 }
 
-/// What the thread begins with.
+/// The inputs of the thread.
 pub(crate) struct Setup {
     pub(crate) args: GossipArgs,
     pub(crate) socket: net::UdpSocket,
@@ -84,8 +84,8 @@ pub(crate) struct Setup {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// The thread: runs until the handle is dropped or asks it to leave. `_end` is dropped when
-/// everything is over, the socket closed.
+/// The thread's main function. Runs until the handle is dropped or asks it to leave. `_end` is
+/// dropped last, after the socket is closed.
 pub(crate) fn run(
     setup: Setup,
     commands: mpsc::UnboundedReceiver<Command>,
@@ -110,7 +110,7 @@ pub(crate) fn run(
             }
         }
     });
-    // A look-up that hangs must not hold up the end.
+    // A hanging DNS lookup must not delay shutdown.
     runtime.shutdown_background();
 }
 
@@ -187,7 +187,7 @@ impl Worker {
                 },
                 _ = ticks.tick() => {}
                 _ = contacts.tick() => self.contact_seeds().await,
-                // A name takes a moment to resolve; the others need not wait for the next round.
+                // Contact a seed as soon as its name resolves, without waiting for the next round.
                 () = found.notified() => self.contact_seeds().await,
                 result = &mut ended => {
                     error!(
@@ -239,7 +239,7 @@ impl Worker {
         }
     }
 
-    /// Looks at what chitchat knows, and tells what has changed.
+    /// Polls chitchat's state, and publishes the changes.
     async fn look(&mut self) {
         let now = Instant::now();
         let gap = now - self.looked_at;
@@ -270,7 +270,7 @@ impl Worker {
         }
     }
 
-    /// Speaks to the seeds that are not known as living members.
+    /// Contacts the seeds that are not live members.
     async fn contact_seeds(&mut self) {
         let known: BTreeSet<SocketAddr> = {
             let chitchat = self.chitchat.chitchat();
@@ -292,7 +292,7 @@ impl Worker {
         }
     }
 
-    /// Tells every living member, a few times because datagrams get lost.
+    /// Announces the leave to every live member, several times because datagrams get lost.
     async fn say_left(&mut self) {
         for _ in 0..LEAVING_TIMES {
             let others: Vec<SocketAddr> = {
@@ -316,7 +316,8 @@ fn config(id: ChitchatId, cluster_id: String, listen: SocketAddr) -> ChitchatCon
         cluster_id,
         gossip_interval: GOSSIP_INTERVAL,
         listen_addr: listen,
-        // Seeds are connected from here: chitchat looks a name up again only after a minute.
+        // Seeds are contacted by this worker, because chitchat re-resolves a name only once a
+        // minute.
         seed_nodes: Vec::new(),
         failure_detector_config: FailureDetectorConfig::new(
             PHI,
@@ -332,7 +333,7 @@ fn config(id: ChitchatId, cluster_id: String, listen: SocketAddr) -> ChitchatCon
     }
 }
 
-/// Everything chitchat knows; values only where `view` does not have them.
+/// An observation of every node that chitchat knows. Values are included only if `view` lacks them.
 fn sightings(chitchat: &Chitchat, view: &View) -> Vec<Sighting> {
     let live: BTreeSet<&ChitchatId> = chitchat.live_nodes().collect();
     let nodes = chitchat.node_states().iter();

@@ -1,5 +1,5 @@
-//! Opens connections: resolves the name anew each time, tries its addresses in turn, and shakes
-//! hands.
+//! Opens connections: resolves the name each time, tries its addresses in turn, and performs the
+//! TLS handshake.
 
 use std::future::Future;
 use std::io;
@@ -19,21 +19,20 @@ use tokio_rustls::client::TlsStream;
 use crate::socket::tune;
 use crate::tls::Identity;
 
-/// How long one address of a name may take to accept.
+/// The connect timeout for each address of a name.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// How long a peer may take for the handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// Why there is no connection.
+/// Why a connection could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DialError {
-    /// The address is none, or its name is unknown.
+    /// The address is malformed, or its name does not resolve.
     #[error("{0}")]
     Address(io::Error),
-    /// Nobody accepts there.
+    /// The TCP connection failed.
     #[error("{0}")]
     Connect(io::Error),
-    /// The peer does not shake hands.
+    /// The handshake timed out.
     #[error("no handshake within {0:?}")]
     Slow(Duration),
     /// The handshake failed.
@@ -42,7 +41,7 @@ pub(super) enum DialError {
 }
 
 impl DialError {
-    /// The same error once more: errors inside others can only be borrowed.
+    /// Copies the error, because an error inside another one can only be borrowed.
     pub(super) fn same(&self) -> Self {
         match self {
             Self::Address(error) => Self::Address(same(error)),

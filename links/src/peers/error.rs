@@ -1,4 +1,4 @@
-//! What can go wrong between this process and a peer, told apart by what helps.
+//! Errors of requests to a peer, classified by their remedy.
 
 use std::error::Error;
 use std::io;
@@ -10,57 +10,32 @@ use rustls::Error as TlsError;
 
 use super::dial::DialError;
 
-/// Why a peer gave no answer, or not the one that was hoped for.
+/// Why a request to a peer failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
-    /// No connection: nobody listens there, the name is unknown, the network is cut.
+    /// No connection: nothing listens there, the name does not resolve, or the network is
+    /// partitioned.
     #[error("cannot reach {address}: {source}")]
-    Unreachable {
-        /// The peer's address.
-        address: String,
-        /// Why.
-        source: io::Error,
-    },
+    Unreachable { address: String, source: io::Error },
     /// The peer belongs to another cluster, or this process does.
     #[error("{address} has another cluster secret")]
-    OtherSecret {
-        /// The peer's address.
-        address: String,
-    },
-    /// The peer speaks another version, or is no node at all.
+    OtherSecret { address: String },
+    /// The peer speaks another protocol version, or is not a Wallaby node.
     #[error("{address} runs a different version: {words}")]
-    OtherProtocol {
-        /// The peer's address.
-        address: String,
-        /// What it says.
-        words: String,
-    },
-    /// The peer did not answer in time; what was asked may have been done nevertheless.
+    OtherProtocol { address: String, words: String },
+    /// The peer did not respond in time. The request may still have been executed.
     #[error("{address} did not respond within {after:?}")]
     TimedOut {
-        /// The peer's address.
         address: String,
-        /// How long was waited.
+        /// The timeout that expired.
         after: Duration,
     },
-    /// The peer answered that it will not.
+    /// The peer responded with an error status.
     #[error("{address} rejects the request with {status}: {words}")]
-    Refused {
-        /// The peer's address.
-        address: String,
-        /// The status of its answer.
-        status: StatusCode,
-        /// What it says.
-        words: String,
-    },
-    /// The connection broke; what was asked may have been done nevertheless.
+    Refused { address: String, status: StatusCode, words: String },
+    /// The connection broke. The request may still have been executed.
     #[error("the connection to {address} broke: {detail}")]
-    Broken {
-        /// The peer's address.
-        address: String,
-        /// How.
-        detail: String,
-    },
+    Broken { address: String, detail: String },
 }
 
 impl LinkError {
@@ -77,7 +52,7 @@ impl LinkError {
         }
     }
 
-    /// The status with which the peer refused, if it did.
+    /// The HTTP status, if the peer rejected the request.
     #[must_use]
     pub fn status(&self) -> Option<StatusCode> {
         match self {
@@ -152,8 +127,8 @@ fn is_about_certificates(alert: rustls::AlertDescription) -> bool {
     )
 }
 
-/// The first error of a type among the causes of an error. An I/O error hides what it wraps from
-/// its list of causes, so that is looked into as well.
+/// The first error of type `E` in an error's source chain. An I/O error omits the error that it
+/// wraps from its chain, so that is searched too.
 fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
     let mut current = Some(error);
     while let Some(error) = current {
@@ -169,7 +144,7 @@ fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a 
     None
 }
 
-/// An error and its causes in one line, none twice.
+/// An error and its sources on one line, without repetition.
 fn chain(error: &dyn Error) -> String {
     let mut words = error.to_string();
     let mut current = error.source();

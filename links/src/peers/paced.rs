@@ -1,4 +1,4 @@
-//! A body that is sent, watched: whether it gets on, and whether it has the length it promised.
+//! A request body that records upload progress and enforces its declared length.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::BodyError;
 
-/// When a body last got on.
+/// When an upload last made progress.
 #[derive(Clone, Debug)]
 pub(super) struct Progress(Arc<Mutex<Instant>>);
 
@@ -42,7 +42,7 @@ impl Progress {
     }
 }
 
-/// A body with a promised length.
+/// A body with a declared length.
 pub(super) struct Paced<B> {
     body: Pin<Box<B>>,
     left: u64,

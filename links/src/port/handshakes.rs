@@ -1,6 +1,6 @@
-//! The handshakes under way, of which there are so many at most. The oldest gives way to the newest:
-//! a peer needs milliseconds, so that those who are silent only push out each other, and nobody who
-//! has the secret waits behind them.
+//! Limits the number of concurrent TLS handshakes by evicting the oldest. A real peer needs only
+//! milliseconds, so silent connections evict only each other, and a peer with the secret never
+//! waits behind them.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,11 +17,11 @@ pub(super) struct Handshakes {
 #[derive(Debug, Default)]
 struct UnderWay {
     next: u64,
-    /// By number, so the oldest comes first. What is dropped gives up its handshake.
+    /// Ordered by number, oldest first. Dropping a sender aborts its handshake.
     kept: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
-/// One of them.
+/// One pending handshake.
 #[derive(Debug)]
 pub(super) struct Handshake {
     number: u64,
@@ -29,12 +29,12 @@ pub(super) struct Handshake {
 }
 
 impl Handshakes {
-    /// None yet, and at most so many.
+    /// Allows at most `most` concurrent handshakes.
     pub(super) fn new(most: usize) -> Self {
         Self { most, under_way: Mutex::default() }
     }
 
-    /// Begins one, for which the oldest may have to give way.
+    /// Registers a handshake, evicting the oldest if the limit is reached.
     pub(super) fn begin(&self) -> Handshake {
         let mut under_way = self.lock();
         while under_way.kept.len() >= self.most.max(1) {
@@ -47,7 +47,7 @@ impl Handshakes {
         Handshake { number, kept }
     }
 
-    /// One is over.
+    /// Unregisters a finished handshake.
     pub(super) fn end(&self, handshake: &Handshake) {
         self.lock().kept.remove(&handshake.number);
     }
@@ -58,7 +58,7 @@ impl Handshakes {
 }
 
 impl Handshake {
-    /// Resolves when it has to give way.
+    /// Resolves when it is evicted.
     pub(super) async fn given_up(&mut self) {
         // Nothing is ever sent.
         let _ = (&mut self.kept).await;

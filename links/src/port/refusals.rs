@@ -1,5 +1,5 @@
-//! Why connections were refused, said once a minute for each address: a stranger that tries a
-//! thousand times a second does not fill a disk.
+//! Logs rejected connections at most once a minute per address, so that a flood cannot fill the
+//! disk.
 
 use std::hash::Hash;
 use std::io;
@@ -11,31 +11,31 @@ use rustls::Error as TlsError;
 
 use crate::complaints::{Complaints, Due};
 
-/// Why a connection was refused.
+/// Why a connection was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {
-    /// It shows no certificate of this cluster, or does not take ours for one of its own.
+    /// It presents no certificate of this cluster, or does not accept ours.
     #[error("it has another cluster secret, or none")]
     Stranger,
-    /// What it says is not TLS 1.3.
+    /// It does not speak TLS 1.3.
     #[error("it does not use TLS 1.3 ({0})")]
     NotTls(String),
     /// It did not finish its handshake.
     #[error("its handshake took more than {0:?}")]
     Silent(Duration),
-    /// It asks for a protocol that is not spoken here, or for none.
+    /// It requests an unsupported ALPN protocol, or none.
     #[error("it requested no supported protocol; it may be a different version")]
     NoProtocol,
     /// There are too many connections of its kind.
     #[error("there are too many {0}")]
     Full(&'static str),
-    /// It went away.
+    /// It disconnected.
     #[error("it was lost: {0}")]
     Lost(io::Error),
 }
 
 impl Refusal {
-    /// What a handshake that failed says about the peer.
+    /// Classifies the error of a failed handshake.
     pub(super) fn from_handshake(error: io::Error) -> Self {
         let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>());
         match tls {
@@ -51,7 +51,7 @@ impl Refusal {
     }
 }
 
-/// Writes refusals into the log, seldom.
+/// A rate-limited log of rejections.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     of_peers: Mutex<Complaints<IpAddr>>,
@@ -59,7 +59,7 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// Says why a connection from `address` was refused, unless that was said a moment ago.
+    /// Logs why a connection from `address` was rejected, subject to the rate limit.
     pub(super) fn report(&self, address: IpAddr, refusal: &Refusal) {
         if let Refusal::Lost(error) = refusal {
             // Scans and health checks connect and go away.
@@ -79,7 +79,7 @@ impl Refusals {
         }
     }
 
-    /// Says why no connection can be accepted, unless that was said a moment ago.
+    /// Logs an `accept` error, subject to the rate limit.
     pub(super) fn report_accept(&self, error: &io::Error) {
         if let Some(Due { times, .. }) = note(&self.of_the_system, ()) {
             tracing::error!(times, "cannot accept connections at the moment: {error}");

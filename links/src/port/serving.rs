@@ -1,5 +1,5 @@
-//! Serves HTTP/1.1 on one authenticated connection: bounded heads, bounded rest, and the
-//! protocol's version in every request and answer.
+//! Serves HTTP/1.1 on one authenticated connection, with size limits, and with the protocol version
+//! in every request and response.
 
 use std::net::SocketAddr;
 
@@ -26,12 +26,12 @@ const HEADERS_MAX: usize = 64;
 /// How much of a body is read ahead, in bytes.
 const READ_AHEAD_BYTES: usize = 256 * 1024;
 
-/// The routes, behind a check of the protocol's version and a bound for bodies.
+/// Wraps the routes in a protocol version check and a body size limit.
 pub(super) fn with_protocol(router: Router) -> Router {
     router.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).layer(middleware::from_fn(check_protocol))
 }
 
-/// The address of what other programs read, which know nothing of our protocol.
+/// Exempt from the version check, because metrics scrapers do not send our headers.
 const METRICS: &str = "/metrics";
 
 async fn check_protocol(request: Request, next: Next) -> Response {
@@ -53,7 +53,7 @@ fn other_protocol(spoken: &str) -> Response {
     (StatusCode::UPGRADE_REQUIRED, body).into_response()
 }
 
-/// Answers the requests of one connection until either side is done with it.
+/// Serves one connection until either side closes it.
 pub(super) async fn serve(
     stream: TlsStream<TcpStream>,
     peer: SocketAddr,
