@@ -1,5 +1,5 @@
-//! The other side of the transport: reads what another member asks, has it done, writes the
-//! answer. Never asks anybody anything.
+//! The server side of the journal's RPCs: decodes another member's request, handles it, and encodes
+//! the response. Never sends requests.
 
 use super::elections::{succeed, would_vote};
 use super::error::JournalError;
@@ -13,7 +13,7 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use serde::de::DeserializeOwned;
 
 impl Member {
-    /// Answers another member.
+    /// Handles one RPC from another member.
     pub(super) async fn answer(&self, call: Call, body: &[u8]) -> Result<Vec<u8>, JournalError> {
         match call {
             Call::Append => {
@@ -41,12 +41,12 @@ impl Member {
         }
     }
 
-    /// Takes a piece of a snapshot, and installs the snapshot if it was the last.
+    /// Receives a piece of a snapshot, and installs the snapshot after the last piece.
     async fn take(&self, piece: Piece) -> Result<Taken, JournalError> {
         let mut arrivals = self.arrivals.lock().await;
         let vote = self.raft.with_raft_state(|state| *state.vote_ref()).await;
         let vote = vote.map_err(|error| self.stopped(&error))?;
-        // Votes are ordered only in part; what cannot be compared must not pass either.
+        // Votes are only partially ordered; reject incomparable ones too.
         if !matches!(piece.vote.partial_cmp(&vote), Some(order) if order.is_ge()) {
             return Ok(Taken::Nothing(vote));
         }
@@ -71,7 +71,7 @@ impl Member {
     }
 }
 
-/// What another member asks, or what is wrong with its bytes.
+/// Decodes a request, rejecting trailing bytes.
 pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     match postcard::take_from_bytes(body) {
         Ok((request, [])) => Ok(request),
@@ -80,7 +80,7 @@ pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     }
 }
 
-/// Raft takes for granted that entries follow each other.
+/// Checks that the entries have consecutive indices, which openraft assumes.
 pub(super) fn check_order(request: &AppendEntriesRequest<Types>) -> Result<(), String> {
     let after = |place: LogId| place.index.saturating_add(1);
     let mut expected = request.prev_log_id.map_or(0, after);

@@ -1,5 +1,5 @@
-//! Reads a whole journal and checks that nothing is missing: the checksums are verified already.
-//! Never writes and never repairs; it only says what is wrong, and where.
+//! Checks a whole journal for missing entries; checksums have already been verified. Never writes
+//! or repairs, and only reports what is wrong and where.
 
 use super::error::{JournalError, Place};
 use super::log::{PURGED, VOTE};
@@ -8,10 +8,9 @@ use super::raft::{Entry, LogId, SnapshotMeta, Vote};
 use super::reading;
 use super::tables::{LOG, Numbered, RECORDS, View, decode};
 
-/// Reads everything once.
+/// Reads every table once.
 ///
-/// Returns the number of records, those included that stand in the log but not yet in the
-/// table of records.
+/// Returns the number of records, including those that are in the Raft log but not yet applied.
 pub(super) fn audit(view: &View<'_>) -> Result<u64, JournalError> {
     view.check_format()?;
     view.field::<Vote>(VOTE)?;
@@ -31,7 +30,7 @@ pub(super) fn audit(view: &View<'_>) -> Result<u64, JournalError> {
     Ok(progress.extent.kept + waiting.iter().map(|group| group.entries.len() as u64).sum::<u64>())
 }
 
-/// Records that nobody needs are removed, so their numbers have gaps; but they are counted.
+/// Compaction leaves gaps in the sequence numbers, so check the number of records instead.
 fn count_records(view: &View<'_>, extent: &Extent) -> Result<(), JournalError> {
     let there = view.len(&RECORDS)?;
     let end = view.last(&RECORDS)?.map_or(0, |(number, _)| number + 1);
@@ -46,8 +45,7 @@ fn count_records(view: &View<'_>, extent: &Extent) -> Result<(), JournalError> {
     Err(JournalError::Damaged { path, place, found })
 }
 
-/// Visits a whole table that must run from `first` without a gap; returns the number after the
-/// last.
+/// Visits a table whose keys must be consecutive from `first`. Returns the key after the last.
 fn contiguous(
     view: &View<'_>,
     table: &Numbered,

@@ -1,4 +1,4 @@
-//! Claims about records that are removed: the rest stays as it is, everywhere.
+//! Tests of compaction: the remaining records are unchanged on every member.
 
 use super::journal_tests::{NODE, entry, folder, in_folder, numbered};
 use super::lagging_tests::cut_logs;
@@ -18,7 +18,7 @@ async fn what_is_removed_stays_away_and_all_else_keeps_its_number() {
     journal.clear(journal.term(), useless([(0, 3), (5, 6), (9, 10)], 10)).await.unwrap();
     let left = [3, 4, 6, 7, 8];
     assert_eq!(journal.read(Seq(0)).await.unwrap(), numbered(left));
-    // Twice is as good as once.
+    // Compaction is idempotent.
     journal.clear(journal.term(), useless([(1, 4)], 10)).await.unwrap();
     assert_eq!(journal.append(vec![entry(10)]).await.unwrap(), Seq(10));
     let left = [4, 6, 7, 8, 10];
@@ -36,7 +36,7 @@ async fn who_follows_the_journal_begins_anew_only_if_it_missed_what_it_needs() {
     let folder = folder();
     let (journal, _) = Journal::open(&in_folder(&folder), NODE).await.unwrap();
     journal.append((0..10).map(entry).collect()).await.unwrap();
-    // That the first four are of no use shows from the first eight.
+    // A reader needs the first eight records to know that the first four are obsolete.
     journal.clear(journal.term(), useless([(0, 4)], 8)).await.unwrap();
     let news = |from| journal.news(Seq(from));
     let (next, anew) = (Seq(10), false);
@@ -60,7 +60,7 @@ async fn a_file_whose_records_come_and_go_does_not_grow() {
         }
         let end = (round + 1) * 1_000;
         journal.clear(journal.term(), useless([(0, end)], end)).await.unwrap();
-        // So that the log is cut as it is from time to time.
+        // Purge the Raft log, as happens periodically in production.
         journal.member.raft.trigger().snapshot().await.unwrap();
         bytes.push(journal.size().await.unwrap().bytes);
     }
@@ -69,7 +69,7 @@ async fn a_file_whose_records_come_and_go_does_not_grow() {
     journal.close().await.unwrap();
 }
 
-/// Waits until all members have exactly the records of these numbers.
+/// Waits until all running members have exactly the records with these numbers.
 async fn all_left(members: &Members, end: u64, left: impl Iterator<Item = u64> + Clone) {
     for node in members.nodes.iter().filter(|node| members.running(**node).is_some()) {
         let expected = numbered(left.clone());
@@ -101,7 +101,7 @@ async fn a_member_that_was_away_while_records_were_removed_has_the_same_in_the_e
         all_left(&members, 90, left.clone()).await;
         assert_eq!(members.carried().pieces > 0, behind_the_log);
 
-        // It knows now what was removed, and needs no more than it lacks.
+        // It now knows what was removed, and is sent only the records that it lacks.
         members.stop(late).await;
         let (leader, term) = members.leader().await;
         members.journal(leader).append_in(term, (90..95).map(entry).collect()).await.unwrap();

@@ -1,4 +1,4 @@
-//! The conformance suite that openraft gives for stores, run on this one.
+//! Runs openraft's storage conformance suite on this store.
 
 use super::journal_tests::{folder, in_folder};
 use super::log::Log;

@@ -1,5 +1,4 @@
-//! Takes what a journal tells elsewhere: into a backup, or into a new journal. The journal itself
-//! stays as it is.
+//! Copies a journal's records into a backup or a new journal, without changing the records.
 
 use super::log::VOTE;
 use super::machine::{APPLIED, Progress};
@@ -12,14 +11,14 @@ use std::path::Path;
 use std::sync::Arc;
 use wallaby_core::ids::{Seq, Term};
 
-/// The records of a journal as they were at one moment, to be read bit by bit.
+/// A consistent snapshot of a journal's records, read in batches.
 pub struct Export {
     body: Body,
     next: u64,
 }
 
 impl Export {
-    /// The next records; none at the end. At most 1 MiB, or one record that is larger.
+    /// The next batch, which is empty at the end. At most 1 MiB, or one larger record.
     ///
     /// # Errors
     /// `Storage`, `Damaged` or `Closed`.
@@ -31,8 +30,8 @@ impl Export {
 }
 
 impl Journal {
-    /// All records that are applied here at this moment. As long as this is kept, the room of records
-    /// that are removed is not used again.
+    /// A snapshot of all records applied here. While it is alive, the space of removed records is
+    /// not reused.
     ///
     /// # Errors
     /// `Storage` or `Closed`.
@@ -46,8 +45,8 @@ impl Journal {
     }
 }
 
-/// Everything that a member has written down, and the newest term that it knows of: for when the
-/// other voters are gone for good. Also what is not known to be committed; it comes last.
+/// All records that a member has stored, and its latest term, for forced recovery after the other
+/// voters are permanently lost. Includes records not known to be committed, which come last.
 ///
 /// # Errors
 /// As [`super::read_journal`].
@@ -62,7 +61,7 @@ pub fn read_written(path: &Path) -> Result<(Vec<Record>, Term), JournalError> {
     Ok(written)
 }
 
-/// Lets the next leader of a journal that nobody has open lead in a later term than this one.
+/// Ensures that the next leader of a closed journal has a later term than `term`.
 ///
 /// # Errors
 /// As [`super::read_journal`].

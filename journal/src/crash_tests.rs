@@ -1,4 +1,4 @@
-//! Claims about processes that die and disks that fill up, with real processes and a real disk.
+//! Tests of crashes and full disks, with real processes and a real disk.
 
 use super::journal_tests::{NODE, entry, in_folder, numbered};
 use super::*;
@@ -9,7 +9,7 @@ use wallaby_util::test_disk::SmallDisk;
 
 const CHILD_JOURNAL: &str = "WALLABY_TEST_CHILD_JOURNAL";
 
-/// Not a claim: the process that `a_killed_process_loses_nothing_acknowledged` kills.
+/// Not a test: the child process that `a_killed_process_loses_nothing_acknowledged` kills.
 #[tokio::test(flavor = "multi_thread")]
 async fn child_appends_until_it_is_killed() {
     let Some(path) = std::env::var_os(CHILD_JOURNAL) else { return };
@@ -20,7 +20,7 @@ async fn child_appends_until_it_is_killed() {
     }
 }
 
-/// Starts the child, lets it acknowledge some entries, kills it; returns the last acknowledged.
+/// Starts the child and kills it after some acknowledgements. Returns the last acknowledged number.
 fn kill_after(path: &Path, acknowledgements: usize) -> u64 {
     let child = "crash_tests::child_appends_until_it_is_killed";
     let mut child = Command::new(std::env::current_exe().unwrap())
@@ -36,7 +36,7 @@ fn kill_after(path: &Path, acknowledgements: usize) -> u64 {
     acknowledged.nth(acknowledgements - 1).expect("the child appends until it is killed");
     child.kill().unwrap();
     child.wait().unwrap();
-    // What it acknowledged between our decision and its death counts as well.
+    // Include what it acknowledged just before it died.
     acknowledged.last().unwrap_or(acknowledgements as u64 - 1)
 }
 
@@ -74,7 +74,7 @@ async fn a_full_disk_is_reported_and_loses_nothing_acknowledged() {
     assert!(acknowledged > 10, "only {acknowledged} fitted");
     let again = journal.append(vec![large(0)]).await;
     assert!(matches!(again, Err(JournalError::Full { .. })), "{again:?}");
-    // Whether closing needs space is up to the file; that it comes back is not.
+    // Closing may or may not need space, but it must return.
     let closed = journal.close().await;
     assert!(matches!(closed, Ok(()) | Err(JournalError::Full { .. })), "{closed:?}");
 

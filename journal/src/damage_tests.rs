@@ -1,16 +1,15 @@
-//! Claims about files that changed while nobody had them open: whatever happened to one, opening
-//! it gives back what was appended, or says what is lost, or refuses. It never invents, never
-//! forgets in silence, and never panics.
+//! Tests of files corrupted while closed. Opening one returns what was appended, reports what was
+//! lost, or fails. It never invents entries, never loses them silently, and never panics.
 
 use super::journal_tests::{NODE, entry, folder, in_folder, numbered};
 use super::*;
 use std::path::PathBuf;
 
-/// Entries in the files under test, and how many of them went into the last commit.
+/// The number of entries in the test files, and how many of them are in the last commit.
 const ENTRIES: u64 = 60;
 const LAST_GROUP: u64 = 3;
 
-/// The bytes of a journal as a clean close leaves it, and as a killed process leaves it.
+/// The bytes of a journal after a clean close, and after a kill.
 async fn images() -> [Vec<u8>; 2] {
     let folder = folder();
     let path = in_folder(&folder);
@@ -31,7 +30,7 @@ enum Verdict {
     Refused,
 }
 
-/// Opens damaged bytes as a journal and checks that the outcome is an honest one.
+/// Opens corrupt bytes as a journal, and asserts that any loss is bounded and reported.
 fn judge(path: &PathBuf, bytes: &[u8], what: &str) -> Verdict {
     std::fs::write(path, bytes).unwrap();
     match read_journal(path) {
@@ -76,7 +75,7 @@ async fn one_flipped_byte_anywhere_is_repaired_or_refused_but_never_believed() {
             judge(&path, &damaged, &format!("{name}, byte {place}"))
         });
         let tally = tally(verdicts);
-        // Harmless, survivable and fatal places must all have been met for this to mean much.
+        // The test is meaningful only if it hit harmless, repairable and fatal offsets.
         for verdict in [Verdict::Whole, Verdict::Repaired, Verdict::Refused] {
             assert!(tally.contains_key(&verdict), "{name}: {tally:?}");
         }

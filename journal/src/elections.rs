@@ -1,11 +1,10 @@
-//! When a member stands for election.
+//! The election timer, Pre-Vote, quorum checks and leadership transfer.
 //!
-//! Raft's own timer lets a member that hears no leader stand again and again, in ever newer terms;
-//! once it is heard again, the leader that all others follow must step down, for nothing. So that
-//! timer is off, and a member first asks the others whether they would vote for it (Pre-Vote:
-//! D. Ongaro, "Consensus: Bridging Theory and Practice", section 9.6). Nobody waits for the silence
-//! of a leader that is known to be gone: see [`Journal::elect`](super::Journal::elect) and
-//! [`Journal::abdicate`](super::Journal::abdicate).
+//! With Raft's own timer, a partitioned member starts elections in ever higher terms, and forces a
+//! healthy leader to step down when it reconnects. So that timer is disabled, and a member first
+//! asks whether the others would vote for it (Pre-Vote: D. Ongaro, "Consensus: Bridging Theory and
+//! Practice", section 9.6). No member waits for the timeout if the leader is known to be gone: see
+//! [`Journal::elect`](super::Journal::elect) and [`Journal::abdicate`](super::Journal::abdicate).
 
 use super::leadership::Leadership;
 use super::pulse::Pulse;
@@ -25,32 +24,33 @@ use wallaby_core::ids::NodeId;
 use wallaby_util::backoff::Backoff;
 use wallaby_util::jitter;
 
-/// How often a member looks whether it should stand.
+/// How often a member checks whether to start an election.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How long an election may take before the next one: several writes to several disks. After each
-/// that came to nothing it is twice as long, so that slow disks do not hold elections for ever.
+/// The base election timeout, enough for several writes to several disks. It doubles after each
+/// failed election (exponential backoff), so that elections succeed eventually on slow disks.
 const ELECTION: Duration = Duration::from_millis(300);
 const ELECTION_MAX: Duration = ELECTION.saturating_mul(8);
 
-/// How long members may take to say whether they would vote, or to hear that a leader ends, on a
-/// fast network.
+/// The timeout of pre-vote and leadership transfer requests on a fast network.
 const ANSWER: Duration = Duration::from_millis(150);
 
-/// Up to so much longer a member waits, drawn anew each time, so that two do not meet for ever.
+/// The maximum random delay added to each timeout, so that two candidates do not keep splitting the
+/// vote.
 const CHANCE: Duration = Duration::from_millis(150);
 
-/// What a member needs to stand for election.
+/// The state of a member's election task.
 pub(super) struct Candidacy {
     pub(super) node: NodeId,
     pub(super) raft: Raft,
     pub(super) pulse: Pulse,
-    /// Told whether nothing has been heard of the leader for too long.
+    /// Publishes whether the leader has been silent for too long.
     pub(super) misses_leader: watch::Sender<bool>,
 }
 
 impl Candidacy {
-    /// Stands whenever nobody leads and the others would vote for it, until the member stops.
+    /// Starts an election whenever there is no leader and the pre-vote succeeds, until the member
+    /// stops.
     pub(super) async fn keep(self) {
         let mut chance = jitter::up_to(CHANCE);
         let mut backoff = Backoff::exponential(ELECTION, ELECTION_MAX);
@@ -65,7 +65,8 @@ impl Candidacy {
             let misses = led && !leads && silence >= patience;
             self.misses_leader.send_if_modified(|told| std::mem::replace(told, misses) != misses);
             if leads && !sight.hears_a_majority(&self.raft, &self.pulse, 2) {
-                // Others may hear it and follow, although nothing comes of what it decides.
+                // This leader cannot commit, but followers that still hear it would not elect
+                // another.
                 abdicate(self.node, &self.raft, &self.pulse).await;
             } else if leads || silence < patience {
                 if led {
@@ -83,8 +84,8 @@ impl Candidacy {
         }
     }
 
-    /// Whether this member votes, and more than half of the voters would vote for it, itself
-    /// included; while the voters change, of those before and of those after.
+    /// Whether this member is a voter and a quorum, including itself, would vote for it. In a joint
+    /// configuration, both the old and the new voters need a quorum.
     async fn is_wanted(&self) -> bool {
         let membership = self.raft.metrics().borrow().membership_config.membership().clone();
         let last = self.raft.data_metrics().borrow().last_log;
@@ -114,7 +115,7 @@ fn is_quorum(membership: &Membership<u64, BasicNode>, members: &BTreeSet<u64>) -
     halves.all(|set| set.intersection(members).count() > set.len() / 2)
 }
 
-/// Whether a member would vote for one whose log ends with this entry.
+/// Handles a pre-vote: whether this member would vote for a candidate whose log ends at `last`.
 pub(super) async fn would_vote(raft: &Raft, pulse: &Pulse, last: Option<LogId>) -> bool {
     let Ok(sight) = Sight::of(raft, pulse).await else { return false };
     let stands_by =
@@ -122,8 +123,8 @@ pub(super) async fn would_vote(raft: &Raft, pulse: &Pulse, last: Option<LogId>) 
     !stands_by && last >= raft.data_metrics().borrow().last_log
 }
 
-/// Has another voter stand for election, if this member leads: the one that is least behind, of
-/// those that answer. If several stood, one after the other could be elected in the same term.
+/// Transfers the leadership, if this member has it, to the most up-to-date voter that responds.
+/// Only one is asked: several candidates could be elected one after another in the same term.
 pub(super) async fn abdicate(node: NodeId, raft: &Raft, pulse: &Pulse) {
     let Ok(vote) = raft.with_raft_state(|state| *state.vote_ref()).await else { return };
     let seen = Leadership::of(&raft.metrics().borrow());
@@ -137,7 +138,7 @@ pub(super) async fn abdicate(node: NodeId, raft: &Raft, pulse: &Pulse) {
         Reverse((replicated.get(&successor.0).copied().flatten(), *successor))
     });
     for successor in successors {
-        // Without an answer from anybody they miss the leader soon.
+        // If no voter responds, they soon time out and elect a leader anyway.
         let told = pulse.ask(successor, Call::Abdicate, encode(&vote));
         if let Ok(Ok(_)) = timeout(ANSWER + pulse.paced(Pace::election_delay), told).await {
             return;
@@ -145,8 +146,8 @@ pub(super) async fn abdicate(node: NodeId, raft: &Raft, pulse: &Pulse) {
     }
 }
 
-/// Stands for election because the leader wants it: the one of this vote, if it is still followed. A
-/// member that has not heard it for long stands by itself, or has just been cut off.
+/// Handles a leadership transfer: starts an election if this member still follows the leader with
+/// this vote. Otherwise its own timer applies, or it has just been partitioned.
 pub(super) async fn succeed(raft: &Raft, pulse: &Pulse, abdicated: Vote) -> Result<(), Fatal<u64>> {
     let sight = Sight::of(raft, pulse).await?;
     if sight.vote == abdicated && sight.hears_a_leader() {
@@ -155,16 +156,16 @@ pub(super) async fn succeed(raft: &Raft, pulse: &Pulse, abdicated: Vote) -> Resu
     Ok(())
 }
 
-/// What a member sees of the lead.
+/// A member's current view of the leader.
 struct Sight {
-    /// How long nothing has been heard of a leader or a candidate; of a leader, how long it has led.
+    /// The time since the last message from a leader or candidate; on the leader, the time since
+    /// its election.
     silence: Duration,
-    /// Whether the last one heard of led.
+    /// Whether that message came from an elected leader.
     led: bool,
-    /// Whether it is this member.
     leads: bool,
     vote: Vote,
-    /// How long after its last word members stand by this leader: they vote for nobody else.
+    /// The leader lease: for this long after its last message, members vote for no other candidate.
     lease: Duration,
 }
 
@@ -188,8 +189,8 @@ impl Sight {
         self.led && self.silence <= self.lease
     }
 
-    /// Whether a quorum has answered this leader within so many leases. The first answer may take
-    /// twice as long.
+    /// CheckQuorum: whether a quorum has responded to this leader within `leases` lease periods.
+    /// The first response may take twice as long.
     fn hears_a_majority(&self, raft: &Raft, pulse: &Pulse, leases: u32) -> bool {
         let membership = raft.server_metrics().borrow().membership_config.clone();
         let own = self.vote.leader_id.node_id;

@@ -1,5 +1,4 @@
-//! What can go wrong with a journal, in words that name the file.
-//! Never decides what to do about it, and never repairs anything.
+//! The journal's errors, whose messages name the file. This module only classifies them.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -8,24 +7,22 @@ use std::sync::Arc;
 use thiserror::Error;
 use wallaby_core::ids::{NodeId, Seq, Term};
 
-/// Why the journal could not do what was asked.
+/// A failed journal operation.
 #[derive(Debug, Clone, Error)]
 #[non_exhaustive]
 pub enum JournalError {
-    /// Stored bytes are not what was written, and nothing of them may be used.
+    /// Stored bytes differ from what was written, and must not be used.
     #[error("journal {place} {} is corrupt: {found}", path.display())]
     Damaged {
-        /// The journal's file.
         path: PathBuf,
-        /// Which part of it.
+        /// The corrupt part.
         place: Place,
-        /// What was found there.
+        /// A description of the corruption.
         found: String,
     },
     /// A newer build wrote this journal.
     #[error("journal {} has format version {found}, expected at most {known}: it was written by a newer wallaby, use that version", path.display())]
     Newer {
-        /// The journal's file.
         path: PathBuf,
         /// The version found in the file.
         found: u32,
@@ -37,46 +34,32 @@ pub enum JournalError {
         "journal {} has format 1, unlike the rest of its folder: restore the whole original folder, which is then migrated",
         path.display()
     )]
-    Format1 {
-        /// The journal's file.
-        path: PathBuf,
-    },
-    /// No space is left for the file to grow. The journal must be opened again once there is
-    /// space; everything acknowledged before is then still there.
+    Format1 { path: PathBuf },
+    /// The disk is full. The journal must be reopened once there is space; no acknowledged entry is
+    /// lost.
     #[error("no space left for journal {}", path.display())]
-    Full {
-        /// The journal's file.
-        path: PathBuf,
-    },
+    Full { path: PathBuf },
     /// Another process, or another handle of this one, has the journal open.
     #[error("journal {} is in use, expected no other process to have it open", path.display())]
-    InUse {
-        /// The journal's file.
-        path: PathBuf,
-    },
+    InUse { path: PathBuf },
     /// There is no journal to read.
     #[error("journal {} does not exist", path.display())]
-    Missing {
-        /// The journal's file.
-        path: PathBuf,
-    },
-    /// The file is from an earlier time: this member had stored more, and others count on it.
+    Missing { path: PathBuf },
+    /// The file is a stale copy: this member had stored more entries, and others rely on them.
     #[error(
         "journal {} ends after {entries} entries, but this node had {known}: it is a stale copy",
         path.display()
     )]
     Outdated {
-        /// The journal's file.
         path: PathBuf,
         /// How many entries it has.
         entries: u64,
-        /// How many it had, as others know.
+        /// How many entries other nodes remember it having.
         known: u64,
     },
-    /// The journal is that of another member of the cluster.
+    /// The journal belongs to another node.
     #[error("journal {} belongs to {owner}, expected {expected}", path.display())]
     Foreign {
-        /// The journal's file.
         path: PathBuf,
         /// The node that created it.
         owner: NodeId,
@@ -86,66 +69,52 @@ pub enum JournalError {
     /// The file could not be read or written, for a reason outside the journal.
     #[error("journal {} cannot be read or written: {source}", path.display())]
     Storage {
-        /// The journal's file.
         path: PathBuf,
-        /// What the storage layer says.
         #[source]
         source: Arc<redb::Error>,
     },
-    /// Nothing was given to append.
+    /// An append had no entries.
     #[error("nothing to append to journal {}, expected at least one entry", path.display())]
-    Empty {
-        /// The journal's file.
-        path: PathBuf,
-    },
-    /// This node does not lead the journal's cluster, or lost the lead before the commit.
+    Empty { path: PathBuf },
+    /// This node is not the leader, or lost the leadership before the commit.
     #[error("this node is not the leader of journal {}: {found}", path.display())]
     NotLeader {
-        /// The journal's file.
         path: PathBuf,
-        /// What the cluster says.
+        /// The error from Raft.
         found: String,
     },
-    /// This node does not lead in the term in which the entries were decided, or lost the lead
-    /// before the commit. Unless its own log says so, they may still have been committed.
+    /// This node is not the leader in the term in which the entries were decided, or lost the
+    /// leadership before the commit. Unless its own log rules it out, they may still have been
+    /// committed.
     #[error("this node is not the leader of journal {} in term {}", path.display(), term.0)]
     Deposed {
-        /// The journal's file.
         path: PathBuf,
         /// The term in which the entries were decided.
         term: Term,
     },
-    /// Too few members answered in time. What was asked may or may not come to pass.
+    /// Too few voters responded in time. The operation may or may not take effect.
     #[error("too few members of journal {} respond, expected a quorum of its voters", path.display())]
-    NoQuorum {
-        /// The journal's file.
-        path: PathBuf,
-    },
-    /// The members, or the next members, are not what was asked for.
+    NoQuorum { path: PathBuf },
+    /// A membership change was rejected.
     #[error("cannot change the members of journal {}: {found}", path.display())]
     Members {
-        /// The journal's file.
         path: PathBuf,
-        /// What the cluster says.
+        /// The reason.
         found: String,
     },
-    /// Another member asked for something in bytes that mean nothing.
+    /// Another member sent a malformed request.
     #[error("a member of journal {} sent an undecodable request: {found}", path.display())]
     Undecodable {
-        /// The journal's file.
         path: PathBuf,
         /// What is wrong with the bytes.
         found: String,
     },
     /// The journal was closed, or stopped after an earlier failure.
     #[error("journal {} is closed", path.display())]
-    Closed {
-        /// The journal's file.
-        path: PathBuf,
-    },
+    Closed { path: PathBuf },
 }
 
-/// A part of a journal.
+/// The location of corruption in a journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// An entry that was appended.
@@ -154,7 +123,7 @@ pub enum Place {
     LogEntry(u64),
     /// One of the single values: vote, purge position, applied state, snapshot.
     Field(&'static str),
-    /// The file as such.
+    /// The file as a whole.
     File,
 }
 
@@ -170,7 +139,7 @@ impl fmt::Display for Place {
 }
 
 impl JournalError {
-    /// Sorts an error of the storage layer into those that a user can act on.
+    /// Classifies a storage error into the cases that a user can act on.
     pub(super) fn from_storage(path: &Path, error: impl Into<redb::Error>) -> Self {
         let path = path.to_owned();
         match error.into() {
@@ -202,7 +171,7 @@ impl JournalError {
         }
     }
 
-    /// Whether the file as a whole was refused, without saying which part is to blame.
+    /// Whether this is corruption of the file as a whole, not of a known part.
     pub(super) fn blames_the_file(&self) -> bool {
         matches!(self, Self::Damaged { place: Place::File, .. })
     }

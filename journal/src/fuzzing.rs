@@ -18,7 +18,7 @@ pub fn call(bytes: &[u8]) {
     survives::<super::pulse::Beat>(bytes);
 }
 
-/// The request in these bytes, which is what its own bytes hold.
+/// Decodes a request, and asserts that it survives an encode-decode round trip.
 fn survives<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let request: T = read(bytes).ok()?;
     let again = encode(&request);

@@ -1,6 +1,6 @@
-//! What the first bytes of a redb file tell before it is opened: was it closed, how long should
-//! it be, which of its two commit slots is the newest. Never writes, and trusts nothing it reads
-//! further than to choose words and to mend the length of the file.
+//! Reads a redb file's header before it is opened: whether it was closed cleanly, its expected
+//! length, and which of its two commit slots is the latest. Never writes. The values are used only
+//! for messages and to repair the file's length.
 //!
 //! Source: redb, `docs/design.md`, "Super-header" (file format 3, redb 4).
 
@@ -24,11 +24,9 @@ pub(super) struct Header {
     pub(super) unclean: bool,
     /// Which commit slot was written last, 0 or 1.
     pub(super) primary: u8,
-    /// How large a page is, in bytes.
     pub(super) page_bytes: u64,
-    /// How long the file should be, in bytes. After an unclean stop this may be outdated.
+    /// The expected file length in bytes. May be outdated after an unclean shutdown.
     pub(super) expected_bytes: u64,
-    /// How long the file is, in bytes.
     pub(super) actual_bytes: u64,
 }
 
@@ -36,7 +34,7 @@ impl Header {
     /// Reads the header of a journal's file.
     ///
     /// # Errors
-    /// `Damaged` if the file is empty, too short, or no redb file at all.
+    /// `Damaged` if the file is empty, too short, or not a redb file.
     pub(super) fn read(path: &Path) -> Result<Self, JournalError> {
         let (bytes, actual_bytes) =
             read_start(path).map_err(|error| JournalError::from_storage(path, error))?;

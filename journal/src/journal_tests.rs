@@ -1,4 +1,4 @@
-//! Claims about an open journal: order, durability, terms, sharing.
+//! Tests of a single-member journal: order, durability, terms and shared handles.
 
 use super::*;
 use std::path::PathBuf;
@@ -6,8 +6,8 @@ use tempfile::TempDir;
 
 pub(super) const NODE: NodeId = NodeId(1);
 
-/// A fresh folder, in memory where the machine has such a place: these tests open journals by
-/// the hundred, and what they claim does not depend on the disk.
+/// A new folder, on a RAM disk if there is one: these tests open hundreds of journals, and do not
+/// depend on the disk.
 pub(super) fn folder() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { TempDir::new_in(memory) } else { TempDir::new() }.unwrap()

@@ -1,4 +1,5 @@
-//! Claims about members that need a snapshot, as the log no longer reaches back to where they are.
+//! Tests of lagging members, which need a snapshot because the log has been purged past their
+//! position.
 
 use super::journal_tests::{entry, numbered};
 use super::test_members::{Members, PATIENCE_OF_TESTS};
@@ -10,7 +11,7 @@ fn large(number: u64) -> Vec<u8> {
     entry(number).into_iter().cycle().take(LARGE_BYTES).collect()
 }
 
-/// Has every member that runs take a snapshot and cut its whole log.
+/// Makes every running member take a snapshot and purge its whole log.
 pub(super) async fn cut_logs(members: &Members, records: u64) {
     for node in members.nodes.iter().filter(|node| members.running(**node).is_some()) {
         members.records(*node, records).await;
@@ -58,7 +59,7 @@ async fn brings_up_to_date(lost_percent: u64) {
     assert!(lost_percent > 0 || carried.bytes_of_pieces < 31 * LARGE_BYTES, "{carried:?}");
     append_large(&members, 40..42).await;
     members.all_have(&all_large(42)).await;
-    // What was installed is a journal like any other, also on disk.
+    // The installed snapshot is an ordinary journal, also on disk.
     members.stop(late).await;
     let (entries, recovery) = read_journal(&members.path(late)).unwrap();
     assert_eq!((entries, recovery.torn), (all_large(42), None));

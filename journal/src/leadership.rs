@@ -1,23 +1,23 @@
-//! Who leads a journal, as far as one of its members knows, and who its members are.
-//! Only tells; to be sure of the lead, ask the others.
+//! One member's view of a journal's leader and membership. It may be stale: only a quorum can
+//! confirm leadership.
 
 use super::raft::Raft;
 use openraft::{RaftMetrics, ServerState};
 use tokio::sync::watch;
 use wallaby_core::ids::{NodeId, Term};
 
-/// What a member believes about the lead. A leader that is cut off believes in itself.
+/// A member's view of the leadership. A partitioned leader still considers itself the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// The newest term it has heard of.
+    /// The latest term that it has seen.
     pub term: Term,
     /// The leader of that term, once it is elected.
     pub leader: Option<NodeId>,
     /// Whether the leader is this member.
     pub me: bool,
-    /// The members that vote. None as long as the journal is not founded.
+    /// The voters; empty until the journal is bootstrapped.
     pub voters: Vec<NodeId>,
-    /// The members that only follow.
+    /// The members that replicate the log but do not vote.
     pub learners: Vec<NodeId>,
 }
 
@@ -40,8 +40,8 @@ impl Leadership {
     }
 }
 
-/// Tells what the member believes from now on, until it stops. While it `misses` its leader it knows
-/// of none.
+/// Publishes the member's view until it stops. While `misses` is true, a follower reports no
+/// leader.
 pub(super) fn watched(
     raft: &Raft,
     mut misses: watch::Receiver<bool>,
@@ -50,7 +50,7 @@ pub(super) fn watched(
     let told = watch::Sender::new(Leadership::of(&metrics.borrow_and_update()));
     let watched = told.subscribe();
     tokio::spawn(async move {
-        // Ends with the member, or with the last who wants to know.
+        // Ends when the member stops, or the last receiver is dropped.
         while tokio::select! {
             changed = metrics.changed() => changed.is_ok(),
             Ok(()) = misses.changed() => true,

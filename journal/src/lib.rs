@@ -1,13 +1,14 @@
-//! The replicated journal: a durable, ordered log of opaque entries, kept by Raft.
-//! Owns one file and the member of the cluster that writes it; never knows what an entry means.
+//! The replicated journal: a durable, ordered Raft log of opaque entries. It owns one file and the
+//! Raft member that writes it, and never interprets an entry.
 //!
-//! [`Journal::open`] makes a journal of one member, which always leads. [`Journal::join`] makes a
-//! member among others: it is founded once, by one of them or by several with the same list, asks
-//! the others through a [`Transport`], and answers them with [`Journal::answer`]. Whoever leads
-//! confirms it, learns its term, and appends in that term only.
+//! [`Journal::open`] creates a single-member journal, which is always the leader. [`Journal::join`]
+//! creates one member of a group. The group is bootstrapped once, by one member or by several with
+//! the same voter list. A member sends RPCs through a [`Transport`] and handles them with
+//! [`Journal::answer`]. A leader confirms its leadership, learns its term, and appends only in that
+//! term.
 //!
-//! Every entry is fsynced before it is acknowledged, and an opening verifies the checksum of every
-//! page of the file: what comes back is what was appended, or an error that names the file.
+//! Every entry is fsynced before it is acknowledged, and opening verifies the checksum of every
+//! page of the file. A read returns what was appended, or an error that names the file.
 
 mod answering;
 mod audit;
@@ -55,39 +56,39 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use wallaby_core::ids::{NodeId, Seq, Term};
 
-/// How long a journal of several members waits for more than half of them to agree.
+/// How long a replicated journal waits for a quorum.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Name of the field that holds the node whose journal it is.
+/// The field that stores the id of the journal's node.
 const OWNER: &str = "owner";
 
-/// An entry as it was appended, and its number.
+/// An appended entry with its sequence number.
 pub type Record = (Seq, Vec<u8>);
 
-/// A handle of an open journal; clones share it. When the last one is dropped the journal closes
-/// by itself, a moment later; [`Journal::close`] waits for it.
+/// A shared handle to an open journal. Dropping the last clone closes the journal in the
+/// background; [`Journal::close`] waits for that.
 #[derive(Clone)]
 pub struct Journal {
     member: Arc<Member>,
     patience: Duration,
 }
 
-/// How large a journal is.
+/// The size of a journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Size {
-    /// How many entries it has.
+    /// The number of entries.
     pub records: u64,
     /// The size of its file.
     pub bytes: u64,
 }
 
-/// What an opening found.
+/// The result of checking a journal when it is opened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
-    /// Number of entries, all of them checked.
+    /// The number of entries, all verified.
     pub entries: u64,
-    /// What was wrong with the end of the file and what was done about it, in words. Nothing that
-    /// was acknowledged is lost unless the words speak of an incomplete newest commit.
+    /// A description of the torn tail and its repair, if there was one. No acknowledged entry is
+    /// lost, unless it mentions an incomplete latest commit.
     pub torn: Option<String>,
 }
 
@@ -95,19 +96,19 @@ impl Journal {
     /// Opens the journal at `path`, or creates it, and becomes its leader.
     ///
     /// # Errors
-    /// `Damaged` if anything but the newest commit is not what was written, `Newer` if a newer
-    /// build wrote it, `InUse` if it is open elsewhere, `Foreign` if it is another node's,
-    /// `Full` if there is no space to go on.
+    /// `Damaged` if anything but the latest commit is corrupt, `Newer` if a newer build wrote it,
+    /// `InUse` if it is open elsewhere, `Foreign` if it belongs to another node, `Full` if the disk
+    /// is full.
     pub async fn open(path: &Path, node: NodeId) -> Result<(Self, Recovery), JournalError> {
         let (store, recovery) = open_file(path, node).await?;
         let member = Member::alone(&store, node).await?;
         Ok((Self { member: Arc::new(member), patience: PATIENCE }, recovery))
     }
 
-    /// Opens the journal at `path`, or creates it, as a member among others, whom `transport`
-    /// reaches. Does not wait for anybody to lead. A term that this member led when it last ran
-    /// is over: if it leads again, then in a later one. `known` is how many entries of the log it had,
-    /// as others remember.
+    /// Opens or creates the journal at `path` as one member of a group that `transport` connects.
+    /// Does not wait for a leader. If this member was the leader when it last ran, that term is
+    /// over; it can lead again only in a later one. `known` is the log length that other nodes
+    /// remember it having.
     ///
     /// # Errors
     /// As [`Journal::open`], and `Outdated` if the file has fewer entries than `known`.
@@ -134,57 +135,57 @@ impl Journal {
         Self { member: Arc::clone(&self.member), patience }
     }
 
-    /// Answers what another member asked by its [`Transport`].
+    /// Handles an RPC that another member sent through its [`Transport`].
     ///
     /// # Errors
-    /// `Undecodable` if the bytes mean nothing; `Full`, `Storage`, `Damaged` or `NotLeader` if
-    /// this member has stopped. Never panics.
+    /// `Undecodable` for a malformed request; `Full`, `Storage`, `Damaged` or `NotLeader` if this
+    /// member has stopped. Never panics.
     pub async fn answer(&self, call: Call, body: &[u8]) -> Result<Vec<u8>, JournalError> {
         self.member.answer(call, body).await
     }
 
-    /// The node whose journal it is.
+    /// The node that owns the journal.
     pub fn node(&self) -> NodeId {
         self.member.node
     }
 
-    /// Whether the journal has members yet, as far as this one knows.
+    /// Whether the journal has voters yet, as far as this member knows.
     pub fn is_founded(&self) -> bool {
         !self.member.beliefs().voters.is_empty()
     }
 
-    /// Makes these nodes, of which this is one, the first voters of a new journal. Several of
-    /// them may do so with the same list, but no node whose journal was lost.
+    /// Bootstraps a new journal with these voters, which must include this node. Several of them
+    /// may call this with the same list, but never a node that has lost its journal.
     ///
     /// # Errors
-    /// `Members` if it is founded already, or this node is not among them.
+    /// `Members` if it is already bootstrapped, or this node is not in the list.
     pub async fn found(&self, members: &[NodeId]) -> Result<(), JournalError> {
         self.member.found(members).await
     }
 
-    /// Who leads, as far as this member knows; changes whenever that does.
+    /// Watches this member's view of the leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.member.leadership.clone()
     }
 
-    /// Hears from more than half of the voters that this member leads, and has applied all that
-    /// was committed before it did. Returns the term, in which no other member was or will be so
-    /// confirmed.
+    /// Confirms with a quorum that this member is the leader, and waits until it has applied all
+    /// earlier commits. Returns the term; no other member was or will be confirmed in it.
     ///
     /// # Errors
-    /// `NoQuorum` if too few answer within `limit`, `NotLeader` if another member leads, or none.
+    /// `NoQuorum` if too few voters respond within `limit`, `NotLeader` if this member is not the
+    /// leader.
     pub async fn confirm_lead(&self, limit: Duration) -> Result<Term, JournalError> {
         self.member.confirm(limit).await
     }
 
-    /// Appends entries that were decided on in this term, as [`Journal::append`] does. They are
-    /// committed in this term, or not at all.
+    /// Appends entries that were decided in `term`, like [`Journal::append`]. They are committed in
+    /// that term or not at all.
     ///
     /// # Errors
-    /// `Deposed` if this member does not lead in this term any more; `NoQuorum` if too few voters
-    /// answer within ten seconds. In both cases the entries may or may not be in the journal, and
-    /// may still come into it later in the same term: that is settled only once an entry appended
-    /// after them is acknowledged. Otherwise as [`Journal::append`].
+    /// `Deposed` if this member is no longer the leader in `term`; `NoQuorum` if too few voters
+    /// respond within ten seconds. In both cases the outcome is unknown: the entries may be
+    /// committed, even later in the same term. That is settled only once a later entry is
+    /// acknowledged. Otherwise as [`Journal::append`].
     pub async fn append_in(&self, term: Term, entries: Vec<Vec<u8>>) -> Result<Seq, JournalError> {
         if entries.is_empty() {
             return Err(JournalError::Empty { path: self.path().to_owned() });
@@ -192,8 +193,8 @@ impl Journal {
         self.commit(Group { term, entries, useless: Useless::default() }).await
     }
 
-    /// Removes records of no use from the journal, on all members. Numbers stay as they are. Who has
-    /// read less than [`Useless::known_at`] records begins anew, see [`Journal::news`].
+    /// Removes obsolete records on all members; the others keep their sequence numbers. A reader
+    /// that has read fewer than [`Useless::known_at`] records must restart, see [`Journal::news`].
     ///
     /// # Errors
     /// As [`Journal::append_in`].
@@ -210,7 +211,7 @@ impl Journal {
         timeout(self.patience, appended).await.unwrap_or_else(|_| Err(self.member.no_quorum()))
     }
 
-    /// How large the journal is here.
+    /// The size of this member's journal.
     ///
     /// # Errors
     /// As [`Journal::read`].
@@ -218,42 +219,42 @@ impl Journal {
         blocking(&self.member.store, Store::size).await
     }
 
-    /// Why the journal takes no more entries, if its file has failed.
+    /// The storage failure that stops the journal from accepting entries, if any.
     pub fn failure(&self) -> Option<JournalError> {
         self.member.store.failure()
     }
 
-    /// The number of the next entry here; changes with every one.
+    /// Watches the sequence number of the next entry to be applied here.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.member.applied.clone()
     }
 
-    /// How many entries of the log a member has stored, as far as this one knows: surely so if it
-    /// leads, and of itself.
+    /// How many log entries a member has stored, as far as this one knows. Reliable on the leader,
+    /// and for this member itself.
     pub fn stored_by(&self, node: NodeId) -> Option<u64> {
         self.member.stored_by(node)
     }
 
-    /// How many entries this member knows to be committed. It never gets fewer.
+    /// How many entries this member knows to be committed. Never decreases.
     pub fn committed(&self) -> u64 {
         self.member.committed()
     }
 
-    /// Whether this member leads, and all voters have stored that they vote.
+    /// Whether this member is the leader, and all voters have stored the current membership.
     pub fn is_settled(&self) -> bool {
         self.member.is_settled()
     }
 
-    /// Adds a member that follows and does not vote. Only where the lead is.
+    /// Adds a learner, which replicates the log but does not vote. Leader only.
     ///
     /// # Errors
-    /// `NotLeader`; `Members` if another change is under way; `NoQuorum` as for
+    /// `NotLeader`; `Members` if another membership change is in progress; `NoQuorum` as for
     /// [`Journal::append_in`].
     pub async fn add_learner(&self, node: NodeId) -> Result<(), JournalError> {
         self.member.add_learner(node, self.patience).await
     }
 
-    /// Lets a member go that follows and does not vote. Only where the lead is.
+    /// Removes a learner. Leader only.
     ///
     /// # Errors
     /// As [`Journal::add_learner`].
@@ -261,18 +262,18 @@ impl Journal {
         self.member.forget(node, self.patience).await
     }
 
-    /// Makes these members, all of which follow already, the voters. A voter that is not among
-    /// them follows from then on. Only where the lead is.
+    /// Makes exactly these members the voters; all must already be members. Other voters become
+    /// learners. Leader only.
     ///
     /// # Errors
-    /// As [`Journal::add_learner`]; also `Members` if one of them does not follow.
+    /// As [`Journal::add_learner`]; also `Members` if one of them is not a member.
     pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), JournalError> {
         self.member.change_voters(voters, self.patience).await
     }
 
-    /// Stands for election at once, if this member votes and does not lead: for when the leader
-    /// is known to be dead, which it deposes otherwise. Those who still stand by it refuse, until
-    /// they stand themselves.
+    /// Starts an election immediately, if this member is a voter and not the leader. Use it when
+    /// the leader is known to be dead, because it deposes a live one. Voters that still hold the
+    /// leader's lease reject the candidate until they start an election themselves.
     ///
     /// # Errors
     /// `Full`, `Storage`, `Damaged` or `NotLeader` if this member has stopped.
@@ -280,37 +281,37 @@ impl Journal {
         self.member.elect().await
     }
 
-    /// Has the others elect another leader at once, if this member leads. It may lead again later.
+    /// Transfers the leadership to another voter, if this member is the leader. It may be elected
+    /// again later.
     pub async fn abdicate(&self) {
         self.member.abdicate().await;
     }
 
-    /// As [`Journal::abdicate`], and stands for election no more: for when its node is about to end,
-    /// and the others would only miss it after a while.
+    /// Like [`Journal::abdicate`], and never stands for election again. For a node that is shutting
+    /// down, so that the others need not wait for a timeout.
     pub async fn retire(&self) {
         self.member.retire().await;
     }
 
-    /// The newest term that this member has heard of. Rises at every opening of a journal of one
-    /// member.
+    /// The latest term that this member has seen. In a single-member journal it increases each time
+    /// the journal is opened.
     pub fn term(&self) -> Term {
         self.member.beliefs().term
     }
 
-    /// Appends entries, in order and all or none, and returns the number of the last once they
+    /// Appends entries atomically and in order. Returns the sequence number of the last once they
     /// are fsynced and committed.
     ///
     /// # Errors
-    /// `Full`, `Storage` or `Damaged` if they could not be written: the journal then takes no
-    /// more entries until it is opened again, and these may or may not be in it. `Empty` if
-    /// there is nothing to append, `Closed` after [`Journal::close`], otherwise as
-    /// [`Journal::append_in`].
+    /// `Full`, `Storage` or `Damaged` if they could not be written. They may or may not be in the
+    /// journal, which accepts no more entries until it is reopened. `Empty` if there is nothing to
+    /// append, `Closed` after [`Journal::close`], otherwise as [`Journal::append_in`].
     pub async fn append(&self, entries: Vec<Vec<u8>>) -> Result<Seq, JournalError> {
         self.append_in(self.term(), entries).await
     }
 
-    /// What has been applied here since a reader has read everything before `from`. For whoever
-    /// follows the journal, from 0 on: entries may have been removed meanwhile.
+    /// The changes for a reader that has read everything before `from`, starting at 0. Unlike
+    /// [`Journal::read`], this reports when compaction requires the reader to restart.
     ///
     /// # Errors
     /// As [`Journal::read`].
@@ -328,11 +329,11 @@ impl Journal {
             .await
     }
 
-    /// Makes everything durable and gives the file back. Other handles fail from then on.
+    /// Syncs and closes the file. Other handles fail from then on.
     ///
     /// # Errors
-    /// `Full` or `Storage` if the file could not be closed in order; nothing acknowledged is lost
-    /// by that. `Closed` if it was closed before.
+    /// `Full` or `Storage` if the file could not be closed cleanly, which loses nothing
+    /// acknowledged. `Closed` if it was already closed.
     pub async fn close(self) -> Result<(), JournalError> {
         self.member.stop().await;
         blocking(&self.member.store, Store::close).await
@@ -343,8 +344,8 @@ impl Journal {
     }
 }
 
-/// Reads a whole journal without becoming its leader. Writes nothing but what is needed to take
-/// back an unfinished commit.
+/// Reads a whole journal without becoming its leader. Writes only to roll back an unfinished
+/// commit.
 ///
 /// # Errors
 /// As [`Journal::open`], and `Missing` if there is no such file.

@@ -1,5 +1,5 @@
-//! The Raft log and the vote, on disk. An entry counts as written once it is fsynced.
-//! Never applies an entry, and never looks into one.
+//! Storage of the Raft log and the vote. An entry counts as written once it is fsynced. This module
+//! never applies or interprets an entry.
 
 use super::error::{JournalError, Place};
 use super::machine;
@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 /// Name of the field that holds the vote.
 pub(super) const VOTE: &str = "vote";
-/// Name of the field that holds the last log id that was cut off.
+/// Name of the field that holds the last purged log id.
 pub(super) const PURGED: &str = "purged";
 
-/// Entries that travel to another member in one call; more only if a single one is larger.
+/// The maximum size of the entries in one RPC, unless a single entry is larger.
 const CALL_BYTES_MAX: usize = 1 << 20;
 
 /// The log of one member; a cheap handle.
@@ -34,9 +34,9 @@ impl Log {
     }
 }
 
-/// Forgets that somebody led when this member last ran. If it was this member, it must be elected
-/// anew, in a later term; if it was another, it is heard soon, or need not be waited for. The vote
-/// itself stays.
+/// Marks the stored vote as uncommitted, so that no leader is assumed after a restart. This member
+/// must be re-elected in a later term; another leader will soon make contact, or need not be waited
+/// for. The vote itself is kept.
 pub(super) fn resign(store: &Store) -> Result<(), JournalError> {
     let Some(vote) = store.read(|view| view.field::<Vote>(VOTE))? else { return Ok(()) };
     if !vote.is_committed() {
@@ -46,7 +46,7 @@ pub(super) fn resign(store: &Store) -> Result<(), JournalError> {
     store.write(Durability::None, |change| change.set_field(VOTE, &resigned))
 }
 
-/// Both ends of the log.
+/// The last purged and the last stored log id.
 pub(super) fn state(view: &View<'_>) -> Result<LogState<Types>, JournalError> {
     let purged: Option<LogId> = view.field(PURGED)?;
     let last = view.last(&LOG)?;
@@ -69,7 +69,7 @@ pub(super) fn entries(
     Ok(entries)
 }
 
-/// The first entries of a range, as many as fit into one call and at least one.
+/// The first entries of a range: as many as fit into one RPC, and at least one.
 fn some_entries(view: &View<'_>, range: Range<u64>) -> Result<Vec<Entry>, JournalError> {
     let some = view.some(&LOG, range, CALL_BYTES_MAX)?;
     let decoded = some
@@ -78,7 +78,7 @@ fn some_entries(view: &View<'_>, range: Range<u64>) -> Result<Vec<Entry>, Journa
     decoded.collect()
 }
 
-/// Cuts off the log up to an entry, unless more of it is cut off already.
+/// Purges the log up to and including `last`, unless more is purged already.
 pub(super) fn cut(change: &Change<'_>, last: LogId) -> Result<(), JournalError> {
     change.remove(&LOG, ..=last.index)?;
     let purged: Option<LogId> = change.field(PURGED)?;
@@ -161,13 +161,13 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        // Raft asks for this while the snapshot that covers these entries may still be under way
-        // into the file. Cut before that, and a crash between the two would leave a hole.
+        // Raft may request a purge while the snapshot that covers these entries is still being
+        // installed. Wait for it: a crash between the purge and the installation would leave a gap.
         let applied = blocking(&self.store, |store| store.read(machine::last_applied)).await;
         if applied.map_err(read_failed)? < Some(log_id) {
             self.store.installed().await.map_err(write_failed)?;
         }
-        // Losing a purge costs nothing but space: the snapshot it rests on is durable already.
+        // No fsync: losing a purge only costs space, because its snapshot is already durable.
         let write =
             move |store: &Store| store.write(Durability::None, |change| cut(change, log_id));
         blocking(&self.store, write).await.map_err(write_failed)

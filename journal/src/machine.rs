@@ -1,6 +1,6 @@
-//! The state machine: the table of records itself. Applying an entry appends its records, and
-//! removes those that it calls useless.
-//! Never fsyncs on its own account: what a crash takes from it is applied again from the log.
+//! The Raft state machine, which is the table of records. Applying an entry appends its records and
+//! removes those that it marks as obsolete. Applying does not fsync: whatever a crash loses is
+//! applied again from the log.
 
 use super::error::JournalError;
 use super::log;
@@ -19,33 +19,32 @@ use tokio::sync::watch;
 
 /// Name of the field that holds [`Progress`].
 pub(super) const APPLIED: &str = "applied";
-/// Name of the field that holds the newest snapshot's [`SnapshotMeta`]. Its content is the table of
-/// records itself.
+/// Name of the field that holds the latest snapshot's [`SnapshotMeta`]. The snapshot's content is
+/// the table of records itself.
 pub(super) const SNAPSHOT: &str = "snapshot";
 
-/// How far the state machine has come.
+/// The state machine's position in the log.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Progress {
     /// The last log entry applied.
     pub(super) last: Option<LogId>,
-    /// The cluster as of that entry.
+    /// The membership as of that entry.
     pub(super) membership: StoredMembership,
-    /// The records.
     pub(super) extent: Extent,
 }
 
-/// Which records there are.
+/// The counts and compaction state of the table of records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Extent {
-    /// How many there ever were, and so the sequence number of the next.
+    /// The number of records ever appended, which is the next sequence number.
     pub(super) records: u64,
-    /// How many there are.
+    /// The number of records that have not been removed.
     pub(super) kept: u64,
-    /// The last log entry that removed some; 0 if none did. Two members for which this is the same
-    /// have the same records, as far as both have come.
+    /// The index of the last log entry that removed records, or 0. Two members with the same value
+    /// have the same records, up to the shorter of their tables.
     pub(super) cleared: u64,
-    /// A reader who has read fewer records than this, and not none, must begin anew: some that it
-    /// would need may be gone.
+    /// A reader that has read some records, but fewer than this, must restart: records that it
+    /// needs may have been removed.
     pub(super) known_at: u64,
 }
 
@@ -62,7 +61,7 @@ impl Machine {
         Self { store, records: watch::Sender::new(0) }
     }
 
-    /// Tells how many records it has, from now on.
+    /// Watches the number of records applied.
     pub(super) async fn watched(&self) -> Result<watch::Receiver<u64>, JournalError> {
         let read = |store: &Store| store.read(|view| view.field::<Progress>(APPLIED));
         let progress = blocking(&self.store, read).await?;
@@ -75,7 +74,7 @@ impl Machine {
     }
 }
 
-/// A snapshot of all that is applied, and the records as they are at this moment.
+/// Takes a snapshot of everything applied, with a consistent view of the records.
 fn snapshot(store: &Store) -> Result<(SnapshotMeta, Extent, Detached), JournalError> {
     let (meta, extent) = store.write(Durability::Immediate, take_snapshot)?;
     Ok((meta, extent, store.detached()?))
@@ -121,7 +120,7 @@ fn append(
     Ok(())
 }
 
-/// The last log entry of which the state machine knows.
+/// The last log entry that the state machine has applied.
 pub(super) fn last_applied(view: &View<'_>) -> Result<Option<LogId>, JournalError> {
     Ok(view.field::<Progress>(APPLIED)?.and_then(|progress| progress.last))
 }
@@ -142,7 +141,7 @@ fn take_snapshot(change: &Change<'_>) -> Result<(SnapshotMeta, Extent), JournalE
     Ok((meta, progress.extent))
 }
 
-/// Takes over a snapshot and cuts off the log that it covers, both or neither.
+/// Installs a snapshot and purges the log that it covers, in one transaction.
 fn install(change: &Change<'_>, meta: SnapshotMeta, body: &Body) -> Result<(), JournalError> {
     body.copy_into(change)?;
     let progress = Progress {
@@ -206,8 +205,8 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    /// Always a new one, as nothing is applied at the same time: records that an earlier one had may
-    /// have been removed since.
+    /// Always takes a new snapshot, because records of an earlier one may have been removed since.
+    /// Nothing is applied concurrently.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError> {
         let read = |store: &Store| store.read(|view| view.field::<SnapshotMeta>(SNAPSHOT));
         if blocking(&self.store, read).await.map_err(read_failed)?.is_none() {
@@ -221,11 +220,12 @@ impl RaftStateMachine<Types> for Machine {
 }
 
 impl RaftSnapshotBuilder<Types> for Machine {
-    /// Fsyncs what has been applied, for the log may be cut on the strength of it.
+    /// Fsyncs what has been applied, because the log may be purged once the snapshot exists.
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
         let (meta, extent, records) =
             blocking(&self.store, snapshot).await.map_err(write_failed)?;
-        // Raft takes note of the metadata; what it sends, it asks for by `get_current_snapshot`.
+        // Raft uses only the metadata of this one; it calls `get_current_snapshot` for what it
+        // sends.
         let body = Body::Records(Arc::new(records), extent);
         Ok(Snapshot { meta, snapshot: Box::new(body) })
     }

@@ -1,5 +1,5 @@
-//! The Raft member that keeps a journal: starts it, has it lead, changes who belongs to it.
-//! Never touches the file itself.
+//! The Raft member behind a journal: startup, leadership and membership changes. It never accesses
+//! the file directly.
 
 use super::elections::{self, Candidacy};
 use super::error::JournalError;
@@ -26,11 +26,11 @@ use wallaby_core::cluster::pace::Pace;
 use wallaby_core::ids::{NodeId, Seq, Term};
 use wallaby_util::backoff::Backoff;
 
-/// A member that stands alone is elected in a few fsyncs; a disk slower than this is broken.
+/// A single member is elected in a few fsyncs; a disk slower than this is broken.
 const ELECTION_MS_MAX: u64 = 30_000;
-/// How long a leader that ends waits for the others to hear it.
+/// How long a leader that steps down waits for a successor to respond.
 const ABDICATION: Duration = Duration::from_millis(300);
-/// Pause between two tries to hear from more than half of the voters.
+/// The delay between attempts to confirm leadership with a quorum.
 const BETWEEN_TRIES: Duration = Duration::from_millis(20);
 
 /// A running member.
@@ -41,21 +41,20 @@ pub(super) struct Member {
     pub(super) arrivals: Mutex<Arrivals>,
     pub(super) leadership: watch::Receiver<Leadership>,
     pub(super) applied: watch::Receiver<u64>,
-    /// Whether it has heard nothing of its leader for too long.
+    /// Whether the leader has been silent for too long.
     misses_leader: watch::Sender<bool>,
     pub(super) pulse: Pulse,
-    /// The task that has it stand for election among others.
+    /// The election timer task; `None` for a single member.
     candidacy: Option<AbortHandle>,
     /// The task that sends its heartbeats.
     heartbeats: Option<AbortHandle>,
 }
 
-/// The answer of a call that changes who belongs to a journal.
+/// The result of a membership change.
 type Changed<T> = Result<T, RaftError<u64, ClientWriteError<u64, BasicNode>>>;
 
 impl Member {
-    /// Starts a member that stands alone, has it elected, and returns once it may answer for the
-    /// whole journal.
+    /// Starts a single-member group, and returns once it is elected and has applied the whole log.
     pub(super) async fn alone(store: &Arc<Store>, node: NodeId) -> Result<Self, JournalError> {
         let member = Self::start(store, node, Arc::new(Alone), false).await?;
         match member.lead(node).await {
@@ -67,7 +66,7 @@ impl Member {
         }
     }
 
-    /// Starts a member among others, which is elected or not.
+    /// Starts a member of a replicated group, without waiting for an election.
     pub(super) async fn among_others(
         store: &Arc<Store>,
         node: NodeId,
@@ -103,7 +102,7 @@ impl Member {
         let raft = Raft::new(node.0, Arc::new(config), connections, log, machine)
             .await
             .map_err(|error| not_leader(store, &error))?;
-        // Its first report is out when it answers for the first time.
+        // Wait for its first response, so that its first metrics have been published.
         raft.with_raft_state(|_| ()).await.map_err(|error| not_leader(store, &error))?;
         let misses_leader = watch::Sender::new(false);
         let leadership = leadership::watched(&raft, misses_leader.subscribe());
@@ -141,12 +140,12 @@ impl Member {
         Ok(())
     }
 
-    /// What the member believes at this moment.
+    /// The member's current view of the leadership.
     pub(super) fn beliefs(&self) -> Leadership {
         Leadership::of(&self.raft.metrics().borrow())
     }
 
-    /// Gives a new journal its first members.
+    /// Bootstraps a new journal with its first voters.
     pub(super) async fn found(&self, members: &[NodeId]) -> Result<(), JournalError> {
         let nodes = members.iter().map(|member| (member.0, BasicNode::default()));
         match self.raft.initialize(nodes.collect::<BTreeMap<_, _>>()).await {
@@ -159,33 +158,34 @@ impl Member {
         }
     }
 
-    /// Stands for election.
+    /// Starts an election.
     pub(super) async fn elect(&self) -> Result<(), JournalError> {
         self.raft.trigger().elect().await.map_err(|error| self.stopped(&error))
     }
 
-    /// As [`Member::abdicate`], for good: it stands for election no more.
+    /// Like [`Member::abdicate`], and never stands for election again.
     pub(super) async fn retire(&self) {
         self.candidacy.as_ref().inspect(|candidacy| candidacy.abort());
         self.abdicate().await;
     }
 
-    /// Has the other voters elect another leader, if this member leads.
+    /// Transfers the leadership, if this member has it.
     pub(super) async fn abdicate(&self) {
         let told = elections::abdicate(self.node, &self.raft, &self.pulse);
-        // A member whose disk hangs may not answer; it is missed, then.
+        // A member with a hung disk may never respond; the others then time out.
         let _ = timeout(ABDICATION + self.pulse.paced(Pace::election_delay), told).await;
     }
 
-    /// Hears from more than half of the voters that this member leads, and has applied all that
-    /// was committed before. Returns the term of that lead.
+    /// Confirms the leadership with a quorum (ReadIndex), and waits until all earlier commits are
+    /// applied. Returns the term.
     pub(super) async fn confirm(&self, limit: Duration) -> Result<Term, JournalError> {
         let deadline = Instant::now() + limit + self.pulse.paced(Pace::election_delay);
         let mut backoff = Backoff::constant(BETWEEN_TRIES);
         loop {
             let confirmed = timeout_at(deadline, self.raft.ensure_linearizable()).await;
             match confirmed.map_err(|_| self.no_quorum())? {
-                // The first entry of its term at the latest, and so of no other leader.
+                // The read index is no earlier than this leader's first entry, so it has this
+                // leader's term.
                 Ok(Some(place)) => return Ok(Term(place.leader_id.term)),
                 Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {}
                 Ok(None) => return Err(self.stopped(&"nothing is committed")),
@@ -199,7 +199,7 @@ impl Member {
         }
     }
 
-    /// Adds a member that follows and does not vote.
+    /// Adds a learner.
     pub(super) async fn add_learner(
         &self,
         node: NodeId,
@@ -209,13 +209,13 @@ impl Member {
         self.changed(limit, added).await
     }
 
-    /// Lets a member go that does not vote.
+    /// Removes a learner.
     pub(super) async fn forget(&self, node: NodeId, limit: Duration) -> Result<(), JournalError> {
         let gone = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
         self.changed(limit, self.raft.change_membership(gone, true)).await
     }
 
-    /// How many entries of the log a member has stored, as far as this one knows.
+    /// How many log entries a member has stored, as far as this one knows.
     pub(super) fn stored_by(&self, node: NodeId) -> Option<u64> {
         let metrics = self.raft.data_metrics().borrow().clone();
         let last = match node == self.node {
@@ -230,7 +230,8 @@ impl Member {
         self.raft.data_metrics().borrow().last_applied.map_or(0, |last| last.index + 1)
     }
 
-    /// Whether it leads, and all voters have stored the entry that says who they are.
+    /// Whether it is the leader, no membership change is in progress, and all voters have stored
+    /// the membership entry.
     pub(super) fn is_settled(&self) -> bool {
         let membership = self.raft.metrics().borrow().membership_config.clone();
         let Some(told) = membership.log_id().map(|told| told.index) else { return false };
@@ -239,7 +240,7 @@ impl Member {
         single && self.beliefs().me && membership.voter_ids().all(has)
     }
 
-    /// Makes these members the voters; those that were and are not any more follow.
+    /// Makes these members the voters. Former voters become learners.
     pub(super) async fn change_voters(
         &self,
         voters: BTreeSet<NodeId>,
@@ -263,7 +264,7 @@ impl Member {
         }
     }
 
-    /// Commits a group; returns the number of its last entry.
+    /// Commits a group. Returns the sequence number of its last entry.
     pub(super) async fn append(&self, group: Group) -> Result<Seq, JournalError> {
         let term = group.term;
         match self.raft.client_write(group).await {
@@ -283,12 +284,12 @@ impl Member {
         }
     }
 
-    /// The error of a call that Raft refused: the failure of the file behind it, if there was one.
+    /// The error for a call that Raft rejected: the underlying storage failure, if there is one.
     pub(super) fn stopped(&self, error: &dyn Display) -> JournalError {
         not_leader(&self.store, error)
     }
 
-    /// The error of a call to which too few voters answered.
+    /// The error for a call to which too few voters responded.
     pub(super) fn no_quorum(&self) -> JournalError {
         JournalError::NoQuorum { path: self.store.path().to_owned() }
     }

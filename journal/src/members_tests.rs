@@ -1,4 +1,4 @@
-//! Claims about a journal of several members: who leads, what is committed, what is not.
+//! Tests of a replicated journal: elections, and what is and is not committed.
 //!
 //! Tokio's clock is paused: it stands still during disk work and computation, so no lease expires
 //! because the machine is busy.
@@ -15,7 +15,7 @@ const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 
-/// Waits until all know the same leader: then no election is under way.
+/// Waits until all members agree on the leader, so that no election is in progress.
 async fn agree(members: &Members) {
     loop {
         let (leader, term) = members.leader().await;
@@ -32,7 +32,8 @@ async fn agree(members: &Members) {
     }
 }
 
-/// Has a leader abdicate until another leads: a successor that has not heard it lately does not stand.
+/// Makes a leader step down until another is elected. One try may fail: a successor that has not
+/// heard from it recently does not stand.
 async fn successor_of(members: &Members, leader: NodeId) -> (NodeId, Term) {
     within(PATIENCE_OF_TESTS, "another member leads", async || {
         members.journal(leader).abdicate().await;
@@ -74,7 +75,7 @@ async fn a_journal_is_founded_once_and_several_may_try_at_the_same_moment() {
         let founded = members.journal(node).found(&members.nodes).await;
         assert!(matches!(founded, Ok(()) | Err(JournalError::Members { .. })), "{founded:?}");
     }
-    // Each may have stood for election.
+    // Both may have started an election.
     agree(&members).await;
     append(&members, 0..3).await;
     members.all_have(&numbered(0..3)).await;
@@ -114,7 +115,7 @@ async fn a_member_that_was_cut_off_comes_back_and_deposes_nobody() {
     let lonely = members.other_than(leader);
     members.isolate(lonely);
     let (cut, mut number) = (Instant::now(), 0);
-    // Several times as long as it would wait for a leader if it asked nobody.
+    // Several election timeouts: without Pre-Vote it would have raised its term.
     while cut.elapsed() < 5 * LEASE {
         let appended = members.journal(leader).append_in(term, vec![entry(number)]).await;
         assert_eq!(appended.unwrap(), Seq(number));
@@ -192,7 +193,7 @@ async fn an_old_term_is_refused_even_where_the_same_node_leads_again() {
     let (first, term) = members.leader().await;
     append(&members, 0..2).await;
     let journal = members.journal(first);
-    // It is cut off until another leads, and they until it leads again.
+    // Isolate it until another is elected, then isolate that one, until the first is re-elected.
     let later = within(PATIENCE_OF_TESTS, "the first leads again", async || {
         members.isolate(first);
         let (successor, _) = members.leader_but(&[first]).await;
@@ -206,14 +207,14 @@ async fn an_old_term_is_refused_even_where_the_same_node_leads_again() {
     assert!(later > term, "{later} after {term}");
     let refusal = refused(journal.append_in(term, vec![entry(7)]).await);
     assert!(matches!(refusal, JournalError::Deposed { .. }), "{refusal}");
-    // The state machine refuses too: an entry may have been on its way when the lead was lost.
+    // The state machine rejects it too: an entry may be in flight when the leadership is lost.
     let group = Group { term, entries: vec![entry(8)], useless: Useless::default() };
     let slipped = journal.member.append(group).await;
     assert!(matches!(refused(slipped), JournalError::Deposed { .. }));
     append(&members, 2..4).await;
     members.all_have(&numbered(0..4)).await;
     members.stop_all().await;
-    // Nor does a reader of the files see what was refused.
+    // The rejected entries are not in the file's records either.
     let (entries, _) = read_journal(&members.path(first)).unwrap();
     assert!(numbered(0..4).starts_with(&entries), "{} entries", entries.len());
 }
@@ -246,7 +247,7 @@ async fn a_leader_that_hears_nobody_commits_nothing_and_one_that_loses_much_goes
         acknowledged.push((appended.await, entry(number)));
     }
     members.lose(0);
-    // What was tried and not acknowledged may be there as well.
+    // Unacknowledged entries may have been committed too.
     let last = acknowledged.last().map_or(0, |(seq, _)| seq.0);
     let (leader, _) = members.leader().await;
     let found = members.records(leader, last + 1).await;

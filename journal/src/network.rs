@@ -1,5 +1,5 @@
-//! The way from this member to the others: turns what Raft asks into bytes and answers back.
-//! Never touches the log or the state machine, except to read the records of a snapshot it sends.
+//! The client side of the journal's RPCs: encodes Raft's requests and decodes the responses. It
+//! touches storage only to read the records of a snapshot that it sends.
 
 use super::pulse::Pulse;
 use super::raft::{SnapshotMeta, Types, Vote};
@@ -24,17 +24,17 @@ use std::time::Duration;
 use wallaby_core::ids::NodeId;
 use wallaby_util::backoff::Backoff;
 
-/// How long a member that cannot be reached is left alone.
+/// How long to wait before retrying an unreachable member.
 const BACKOFF: Duration = Duration::from_millis(200);
-/// How often in a row a piece of a snapshot is sent before Raft is told.
+/// How many times a snapshot piece is sent before the failure is reported to Raft.
 const TRIES_OF_A_PIECE: u32 = 5;
-/// The pause between them.
+/// The delay between those attempts.
 const BETWEEN_TRIES: Duration = Duration::from_millis(50);
 
-/// A timeout is doubled at most this often.
+/// Caps the exponential growth of the RPC timeout.
 const DOUBLINGS_MAX: u32 = 4;
 
-/// Makes the connections of one member.
+/// Creates one member's connections to its peers.
 pub(super) struct Connections {
     pub(super) node: NodeId,
     pub(super) transport: Arc<dyn Transport>,
@@ -51,7 +51,7 @@ pub(super) struct Peer {
     timeouts: u32,
 }
 
-/// How a call failed.
+/// How an RPC failed.
 enum Failure {
     NoAnswer(TransportError, Call, Duration),
     Unreadable(postcard::Error),
@@ -79,8 +79,8 @@ impl Peer {
         postcard::from_bytes(&answer).map_err(Failure::Unreadable)
     }
 
-    /// [`Peer::call`] with a timeout that fits the link and the size of the call. It is doubled
-    /// while it proves too short, so that any call gets through in the end.
+    /// [`Peer::call`] with a timeout adapted to the link and the request's size. The timeout
+    /// doubles while it proves too short, so that every call eventually succeeds.
     async fn paced_call<T: DeserializeOwned>(
         &mut self,
         call: Call,
@@ -103,7 +103,7 @@ impl Peer {
         Timeout { action, id: self.node.0, target: self.peer.0, timeout }
     }
 
-    /// The form in which Raft takes a failure.
+    /// Converts a failure into openraft's error type.
     fn failed<E>(&self, failure: &Failure) -> E
     where
         E: From<Timeout<u64>> + From<Unreachable> + From<NetworkError>,
@@ -122,8 +122,8 @@ impl Peer {
         }
     }
 
-    /// Sends what the member lacks of a snapshot, piece by piece. It says itself what that is:
-    /// records never change, so those it has need not travel, whoever sent them.
+    /// Sends a snapshot piece by piece. The receiver says which record it needs next: records are
+    /// immutable, so those that it has from any leader need not be sent.
     async fn stream(
         &self,
         vote: Vote,

@@ -1,6 +1,6 @@
-//! Opens a journal's file: creates it whole or not at all, verifies every page of it, and takes
-//! back what a crash left unfinished. Never reads what is stored, and never repairs a file whose
-//! damage reaches behind its newest commit.
+//! Opens a journal's file: creates it atomically, verifies every page, and rolls back what a crash
+//! left unfinished. It never reads the contents, and never repairs corruption older than the latest
+//! commit.
 
 use super::error::{JournalError, Place};
 use super::header::Header;
@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 use wallaby_util::atomic_file::{self, Durability};
 use wallaby_util::private;
 
-/// Pages that the storage layer keeps in memory.
+/// The size of the storage layer's page cache.
 const CACHE_BYTES: usize = 32 << 20;
-/// A file that lost more than this at its end is not worth an attempt to mend it.
+/// No repair is attempted if more than this is missing at the end of the file.
 const MENDED_BYTES_MAX: u64 = 16 << 20;
 
-/// An open file and, in words, what was wrong with its end.
+/// An open file, and a description of its torn tail if it had one.
 pub(super) struct Opened {
     pub(super) database: Database,
     pub(super) torn: Option<String>,
@@ -30,8 +30,8 @@ pub(super) fn create_if_missing(path: &Path) -> Result<(), JournalError> {
     if path.try_exists().map_err(fail)? {
         return Ok(());
     }
-    // Written aside and then named, so that an empty or half-made file under the journal's name
-    // can only be a lost journal, never a new one.
+    // Create it under a temporary name and then link it, so that an empty or partial file under the
+    // journal's name always means a lost journal, never a new one.
     let aside = aside(path);
     let created = fill_new(&aside).and_then(|()| name_it(&aside, path).map_err(fail));
     let removed = if aside.exists() { fs::remove_file(&aside) } else { Ok(()) };
@@ -46,7 +46,7 @@ fn aside(path: &Path) -> PathBuf {
 
 fn fill_new(path: &Path) -> Result<(), JournalError> {
     let fail = |error: redb::Error| JournalError::from_storage(path, error);
-    // The storage layer takes a file that is there, with its mode.
+    // Create the file first: the storage layer keeps an existing file's permissions.
     private::create(path).map_err(|error| JournalError::from_storage(path, error))?;
     let database = Database::create(path).map_err(|error| fail(error.into()))?;
     let transaction = database.begin_write().map_err(|error| fail(error.into()))?;
@@ -55,7 +55,7 @@ fn fill_new(path: &Path) -> Result<(), JournalError> {
     database.close().map_err(|error| fail(error.into()))
 }
 
-/// Gives a finished file its name, unless another process was first with the same.
+/// Publishes a complete file under its final name, unless another process did so first.
 fn name_it(aside: &Path, path: &Path) -> io::Result<()> {
     match fs::hard_link(aside, path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
@@ -71,7 +71,7 @@ fn name_it(aside: &Path, path: &Path) -> io::Result<()> {
 /// Opens an existing file and verifies the checksum of every page in use.
 ///
 /// # Errors
-/// `Damaged` if what is lost is more than the newest commit; the file's length is then as it was.
+/// `Damaged` if more than the latest commit is lost; the file's length is then unchanged.
 pub(super) fn open(path: &Path) -> Result<Opened, JournalError> {
     let before = undisturbed_header(path)?;
     match verified(path) {
@@ -81,7 +81,7 @@ pub(super) fn open(path: &Path) -> Result<Opened, JournalError> {
     }
 }
 
-/// The header of a file that nobody writes: one that is just being closed does not say so yet.
+/// Reads the header under a shared lock. A file that is still being closed would look unclean.
 fn undisturbed_header(path: &Path) -> Result<Header, JournalError> {
     let file = File::open(path).map_err(|error| JournalError::from_storage(path, error))?;
     // Where files cannot be locked, only the storage layer notices another writer.
@@ -91,7 +91,7 @@ fn undisturbed_header(path: &Path) -> Result<Header, JournalError> {
     }
 }
 
-/// Tries once more with each length that the file may have had.
+/// Retries opening with each length that the file may have had.
 fn mend_length(path: &Path, before: Header, refusal: JournalError) -> Result<Opened, JournalError> {
     let fail = |error: io::Error| JournalError::from_storage(path, error);
     for bytes in mended_bytes(before) {
@@ -104,9 +104,9 @@ fn mend_length(path: &Path, before: Header, refusal: JournalError) -> Result<Ope
     Err(refusal)
 }
 
-/// The lengths to try for a file of the wrong length. After an unclean stop the file may rightly be
-/// longer than its header says, but never by part of a page: either that part does not belong to it,
-/// or the rest of the page is missing.
+/// The lengths to try for a file of the wrong length. After an unclean shutdown the file may
+/// legitimately be longer than its header says, but never by part of a page: that part is either
+/// extraneous or truncated.
 fn mended_bytes(header: Header) -> Vec<u64> {
     let Header { page_bytes, expected_bytes, actual_bytes, .. } = header;
     if actual_bytes < expected_bytes {
@@ -141,8 +141,8 @@ fn verified(path: &Path) -> Result<Database, JournalError> {
     }
 }
 
-/// Says what the opening had to do. It ends with a commit of its own, in the slot that is not the
-/// newest. So where the newest slot is the same as before, that slot was given up.
+/// Describes the repairs that opening made. Opening ends with its own commit, in the slot that is
+/// not the latest. So if the primary slot is the same as before, the commit in it was discarded.
 fn describe(
     path: &Path,
     database: Database,

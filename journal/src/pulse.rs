@@ -1,4 +1,4 @@
-//! Heartbeats beside Raft's own.
+//! Out-of-band heartbeats, in addition to Raft's own.
 //!
 //! Raft's heartbeats queue behind appends and fsyncs, so their absence does not show that a leader
 //! is gone. These are separate calls that touch no disk. They also measure the round trip, from
@@ -18,14 +18,14 @@ use wallaby_core::ids::{Moment, NodeId};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// A peer that owes this many answers gets only every [`OVERDUE_EVERY`]th heartbeat.
+/// A peer with this many unanswered heartbeats gets only every [`OVERDUE_EVERY`]th one.
 const OVERDUE: u32 = 4;
 const OVERDUE_EVERY: u32 = 4;
 
-/// The least time for an answer: enough to open a connection over a link of unknown delay.
+/// The minimum response timeout: enough to open a connection over a link of unknown latency.
 const ANSWER_MIN: Duration = Duration::from_secs(3);
 
-/// A leader whose disk has blocked it for this long falls silent, and is replaced.
+/// A leader that its disk has blocked for this long stops sending heartbeats, and is replaced.
 const STALL_MAX: Duration = Duration::from_secs(3);
 
 /// A heartbeat.
@@ -53,7 +53,7 @@ struct State {
     responsive: Option<Instant>,
 }
 
-/// What a member knows of its peers' liveness and delay. Clones share it.
+/// A shared handle to a member's measurements of its peers' liveness and latency.
 #[derive(Clone)]
 pub(super) struct Pulse {
     state: Arc<Mutex<State>>,
@@ -74,7 +74,7 @@ impl Pulse {
         Moment(self.began.elapsed().as_millis() as u64)
     }
 
-    /// A duration that follows from the measured delays.
+    /// A duration derived from the measured latencies.
     pub(super) fn paced(&self, millis: impl FnOnce(&Pace, Moment) -> u64) -> Duration {
         Duration::from_millis(millis(&self.state().pace, self.now()))
     }
@@ -83,7 +83,7 @@ impl Pulse {
         self.paced(|pace, now| pace.lease(peer, now))
     }
 
-    /// Raft has responded on this member, after `waited`.
+    /// Records that the local Raft task responded, after `waited`.
     pub(super) fn responded(&self, waited: Duration) {
         let mut state = self.state();
         state.pace.observe_stall(waited.as_millis() as u64, self.now());
@@ -108,7 +108,7 @@ impl Pulse {
         async { measured.await.unwrap_or(Err(TransportError::TimedOut)) }
     }
 
-    /// Sends heartbeats whenever this member leads, until it stops.
+    /// Sends heartbeats whenever this member is the leader, until it stops.
     pub(super) async fn keep(self, raft: Raft) {
         for round in (0..OVERDUE_EVERY).cycle() {
             tokio::time::sleep(INTERVAL).await;
@@ -125,7 +125,8 @@ impl Pulse {
                     tokio::spawn(self.clone().beat(peer, seen.vote));
                 }
             }
-            // Such a peer has restarted, is in another term, or is of a release without these calls.
+            // Fall back to Raft's heartbeat: the peer has restarted, is in another term, or runs a
+            // release without these calls.
             if !all_confirm && raft.trigger().heartbeat().await.is_err() {
                 return;
             }
@@ -144,7 +145,7 @@ impl Pulse {
         }
     }
 
-    /// Whether `peer` has confirmed this member's lead within the given time.
+    /// Whether `peer` has confirmed this member's leadership within the given time.
     pub(super) fn confirms(&self, peer: NodeId, vote: Vote, within: Duration) -> bool {
         let confirmed = self.state().peers.get(&peer).and_then(|known| known.confirmed);
         confirmed.is_some_and(|(term, at)| term == vote.leader_id.term && at.elapsed() <= within)
@@ -156,7 +157,7 @@ impl Pulse {
         confirmed.is_some_and(|(_, at)| at.elapsed() <= self.lease(peer))
     }
 
-    /// Takes in a heartbeat; whether it is from the leader that this member follows.
+    /// Handles a heartbeat. Returns whether it is from the leader that this member follows.
     pub(super) fn receive(&self, raft: &Raft, beat: &Beat) -> bool {
         let follows = raft.server_metrics().borrow().vote.leader_id == beat.vote.leader_id;
         if follows {

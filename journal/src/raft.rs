@@ -1,5 +1,4 @@
-//! The types with which the journal fills in Raft, and the settings of its timing.
-//! Holds no state and does no work.
+//! The journal's openraft type configuration and timing settings.
 
 use super::runtime::Runtime;
 use super::snapshot::Body;
@@ -23,17 +22,17 @@ openraft::declare_raft_types!(
 
 /// The handle of the running Raft member.
 pub(super) type Raft = openraft::Raft<Types>;
-/// The place of a log entry: leader and index.
+/// The id of a log entry: its leader and index.
 pub(super) type LogId = openraft::LogId<u64>;
 /// One entry of the Raft log.
 pub(super) type Entry = openraft::Entry<Types>;
-/// Whom a member has voted for, and in which term.
+/// The candidate that a member has voted for, and the term.
 pub(super) type Vote = openraft::Vote<u64>;
-/// A member's failure to store or read, which stops it.
+/// A storage failure, which stops the member.
 pub(super) type StorageError = openraft::StorageError<u64>;
-/// The cluster as of some log entry.
+/// The membership as of some log entry.
 pub(super) type StoredMembership = openraft::StoredMembership<u64, openraft::BasicNode>;
-/// What a snapshot contains, without its content.
+/// A snapshot's metadata.
 pub(super) type SnapshotMeta = openraft::SnapshotMeta<u64, openraft::BasicNode>;
 
 /// Opaque entries that are committed together: one Raft entry, one fsync.
@@ -44,7 +43,7 @@ pub(super) struct Group {
     /// The entries in order.
     #[serde(deserialize_with = "byte_strings")]
     pub(super) entries: Vec<Vec<u8>>,
-    /// Earlier records that leave the journal.
+    /// Earlier records to remove from the journal.
     pub(super) useless: Useless,
 }
 
@@ -53,12 +52,12 @@ fn byte_strings<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<Vec<u8>
     Ok(Vec::<ByteBuf>::deserialize(from)?.into_iter().map(ByteBuf::into_vec).collect())
 }
 
-/// Records that nobody needs any more who has read enough of the journal.
+/// Records that can be compacted away.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Useless {
-    /// Their numbers: ranges in ascending order.
+    /// Their sequence numbers, as ascending ranges.
     pub ranges: Vec<Range<u64>>,
-    /// Whoever has read the first so many records does not need them.
+    /// A reader that has read this many records does not need them.
     pub known_at: u64,
 }
 
@@ -71,38 +70,40 @@ impl Useless {
 }
 
 impl Group {
-    /// Whether the entries count at this place of the log. Every member comes to the same answer.
+    /// Whether the group takes effect at this log position: only in the term in which it was
+    /// decided. Every member reaches the same result.
     pub(super) fn counts_at(&self, place: &LogId) -> bool {
         self.term.0 == place.leader_id.term
     }
 }
 
-/// What applying one Raft entry did.
+/// The result of applying one Raft entry.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) struct Applied {
     /// Number of records in the journal afterwards.
     pub(super) records: u64,
-    /// Whether the entry was decided in another term than the one it stands in, and so left out.
+    /// Whether the entry was skipped, because it was decided in another term than that of its log
+    /// id.
     pub(super) deposed: bool,
 }
 
-/// A snapshot this often lets the log be cut, so that no record is stored twice for long.
+/// Snapshots allow purging the log, so that no record is stored twice for long.
 const ENTRIES_BETWEEN_SNAPSHOTS: u64 = 2_000;
-/// A member that lags by less than this is brought up to date from the log.
+/// A member that lags by less than this catches up from the log.
 const ENTRIES_KEPT_AFTER_SNAPSHOT: u64 = 500;
 
-/// A piece of a snapshot may take this long; the last one is answered once all are installed.
+/// The timeout of one snapshot piece. The last one is answered only after the installation.
 const PIECE_MS_MAX: u64 = 20_000;
 
-/// Timing and housekeeping; when members stand for election is decided elsewhere. A member that
-/// stands alone does not tick: it has nobody to hear from, and is elected on request.
+/// Timing and log compaction settings; elections are triggered in `elections.rs`. A single member
+/// does not tick: it has no peers, and is elected on request.
 pub(super) fn settings(ticks: bool) -> Config {
     Config {
         cluster_name: "wallaby".to_owned(),
-        // Liveness is the business of `pulse.rs`, which asks for more of these where it needs them.
+        // Liveness uses separate heartbeats, and their task triggers more of these when needed.
         heartbeat_interval: 300,
         enable_elect: false,
-        // These only set how long members refuse to vote after an append.
+        // These only set how long members reject vote requests after an append.
         election_timeout_max: LEASE_MILLIS_MIN,
         election_timeout_min: LEASE_MILLIS_MIN - 1,
         install_snapshot_timeout: PIECE_MS_MAX,

@@ -1,4 +1,4 @@
-//! Reads the records of a journal in order. Checks each, changes nothing.
+//! Reads a journal's records in order, without modifying anything.
 
 use super::Record;
 use super::error::JournalError;
@@ -9,19 +9,18 @@ use super::tables::{RECORDS, View};
 use openraft::EntryPayload;
 use wallaby_core::ids::Seq;
 
-/// What a reader gets who follows a journal.
+/// The changes for a reader that follows a journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct News {
-    /// The number from which on to read next.
+    /// The sequence number to read from next.
     pub next: Seq,
-    /// Whether these are all records, and what was read before is to be forgotten: some that the
-    /// reader would have needed have been removed.
+    /// Whether the reader must discard its state and restart from these records, because records
+    /// that it needed have been compacted away.
     pub anew: bool,
-    /// The records.
     pub records: Vec<Record>,
 }
 
-/// What has come since a reader has read all records before `from`.
+/// The changes for a reader that has read all records before `from`.
 pub(super) fn news(view: &View<'_>, from: Seq) -> Result<News, JournalError> {
     let extent = view.field::<Progress>(APPLIED)?.unwrap_or_default().extent;
     let anew = from.0 > 0 && from.0 < extent.known_at;
@@ -29,7 +28,7 @@ pub(super) fn news(view: &View<'_>, from: Seq) -> Result<News, JournalError> {
     Ok(News { next: Seq(extent.records), anew, records })
 }
 
-/// The records from `from` on that the state machine has.
+/// The applied records from `from` on.
 pub(super) fn records(view: &View<'_>, from: Seq) -> Result<Vec<Record>, JournalError> {
     let mut records = Vec::new();
     view.visit(&RECORDS, from.0.., |number, payload| {
@@ -39,21 +38,21 @@ pub(super) fn records(view: &View<'_>, from: Seq) -> Result<Vec<Record>, Journal
     Ok(records)
 }
 
-/// All records of a journal that nobody leads: those of the state machine, and those of the log
-/// that a crash kept from being applied, where they are known to be committed.
+/// All records of a closed journal: the applied ones, and those that a crash left unapplied in the
+/// log, if they are known to be committed.
 pub(super) fn all_records(view: &View<'_>) -> Result<Vec<Record>, JournalError> {
     with(view, waiting(view)?)
 }
 
-/// As [`all_records`], with everything in the log: what one of several voters has written may be
-/// committed or not, and only the others could tell.
+/// Like [`all_records`], with the whole log. With several voters its tail may or may not be
+/// committed; only the others could tell.
 pub(super) fn all_written(view: &View<'_>) -> Result<Vec<Record>, JournalError> {
     let progress: Progress = view.field(APPLIED)?.unwrap_or_default();
     let next = progress.last.map_or(0, |last| last.index + 1);
     with(view, log::entries(view, next..)?.into_iter().filter_map(group).collect())
 }
 
-/// The records of the state machine, and what these groups make of them.
+/// The applied records, after also applying `groups`.
 fn with(view: &View<'_>, groups: Vec<Group>) -> Result<Vec<Record>, JournalError> {
     let mut all = records(view, Seq(0))?;
     let mut next = view.field::<Progress>(APPLIED)?.unwrap_or_default().extent.records;
@@ -68,8 +67,8 @@ fn with(view: &View<'_>, groups: Vec<Group>) -> Result<Vec<Record>, JournalError
     Ok(all)
 }
 
-/// The groups in the log that are committed but not applied. What a single voter has written is
-/// committed; of several, only the others can tell.
+/// The groups in the log that are known to be committed but not applied. With a single voter,
+/// everything stored is committed; with several, that is unknown.
 pub(super) fn waiting(view: &View<'_>) -> Result<Vec<Group>, JournalError> {
     let progress: Progress = view.field(APPLIED)?.unwrap_or_default();
     if progress.membership.voter_ids().count() > 1 {

@@ -8,7 +8,7 @@ use std::future::Future;
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, Timeout};
 
-/// The least that any of openraft's timeouts lasts: above every limit in `network.rs`.
+/// The minimum of all of openraft's timeouts: longer than every limit in `network.rs`.
 const TIMEOUT_MIN: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use wallaby_core::cluster::{ClusterRecord, StudyId};
 use wallaby_core::ids::NodeId;
 use wallaby_core::record::{self, Entry};
 
-/// The records of a journal that tells of one study, whose data lies on `node`.
+/// Encodes the journal records of a single study whose data is on `node`.
 pub fn journal_of(entries: &[Entry], node: NodeId) -> Vec<Vec<u8>> {
     let study = StudyId(0);
     let record = |entry: &Entry| ClusterRecord::Study { study, entry: entry.clone() }.encode();

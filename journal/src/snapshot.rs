@@ -1,10 +1,9 @@
-//! Snapshots: how the records that a member lacks come to it, a piece at a time.
+//! Snapshot transfer: sends a lagging member the records that it lacks, piece by piece.
 //!
-//! A record never changes once it is applied anywhere; it only may be removed. So a snapshot is a
-//! number of records without those that were removed, and a member needs only those behind its
-//! own, unless some were removed of which it does not know: then it takes all of them. Pieces lie
-//! in a table of their own until all are there; nobody holds more than one piece in memory. Never
-//! decides who needs a snapshot.
+//! An applied record never changes; it can only be removed. So a snapshot is a record count minus
+//! the removed records, and a member needs only the records after its own. If it missed a
+//! compaction, it needs all of them. Pieces are staged in their own table until all have arrived,
+//! so only one is in memory at a time. This module never decides who needs a snapshot.
 
 use super::error::{JournalError, Place};
 use super::machine::{APPLIED, Extent, Progress};
@@ -16,59 +15,57 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-/// Content of one piece; more only if a single record is larger.
+/// The maximum size of a piece, unless a single record is larger.
 const PIECE_BYTES_MAX: usize = 1 << 20;
 
-/// Where the content of a snapshot lies.
+/// The location of a snapshot's content.
 pub(super) enum Body {
-    /// In this store, as it was when the snapshot was taken.
+    /// In a read transaction of this store, from when the snapshot was taken.
     Records(Arc<Detached>, Extent),
-    /// What the member that installs it lacks has come in.
+    /// In the staging table, which holds the records that this member lacks.
     Incoming(Extent),
 }
 
-/// Some of a snapshot's records on their way.
+/// One request of a snapshot transfer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Piece {
-    /// Who leads, and therefore sends.
+    /// The vote of the sending leader.
     pub(super) vote: Vote,
-    /// Which snapshot.
     pub(super) meta: SnapshotMeta,
-    /// The records in the whole of it.
+    /// The extent of the whole snapshot.
     pub(super) extent: Extent,
-    /// What the piece has of it.
+    /// The records in this piece.
     pub(super) part: Part,
 }
 
-/// All records of a snapshot whose numbers are at least `first` and less than `end`.
+/// The records of a snapshot with numbers in `first..end`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) first: u64,
-    /// As `first` in a piece that only asks where to begin.
+    /// Equal to `first` in a piece that only asks where to start.
     pub(super) end: u64,
     pub(super) content: Vec<(u64, Vec<u8>)>,
 }
 
-/// What became of a piece.
+/// The response to a piece.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Taken {
     /// Send the records from this one on.
     UpTo(u64),
-    /// The snapshot is complete and installed; the vote of the member.
+    /// The snapshot is complete and installed; carries the receiver's vote.
     All(Vote),
-    /// The sender does not lead any more; the vote of the member.
+    /// Rejected, because the sender is no longer the leader; carries the receiver's vote.
     Nothing(Vote),
 }
 
 impl Body {
-    /// Which records it has.
     pub(super) fn extent(&self) -> Extent {
         let (Self::Records(_, extent) | Self::Incoming(extent)) = self;
         *extent
     }
 
-    /// The records from `first` on that make a piece. None if they have only come in: a snapshot is
-    /// sent from where it was taken.
+    /// One piece's worth of records from `first` on. Empty for an incoming snapshot, which is never
+    /// forwarded.
     pub(super) async fn part(&self, first: u64) -> Result<Part, JournalError> {
         let Self::Records(records, extent) = self else {
             return Ok(Part { first, end: first, content: Vec::new() });
@@ -76,11 +73,11 @@ impl Body {
         let (records, end) = (Arc::clone(records), extent.records);
         let closed = records.closed();
         let read = tokio::task::spawn_blocking(move || part(&records, first, end)).await;
-        // It ends without an answer only with the process.
+        // The task fails to return only when the process is shutting down.
         read.unwrap_or(Err(closed))
     }
 
-    /// Adds the records that the store under change lacks to its own.
+    /// Copies the records that the store lacks into it, within this transaction.
     pub(super) fn copy_into(&self, change: &Change<'_>) -> Result<(), JournalError> {
         let own = change.field::<Progress>(APPLIED)?.unwrap_or_default().extent;
         let extent = self.extent();
@@ -121,7 +118,7 @@ fn refused(change: &Change<'_>, found: String) -> JournalError {
     JournalError::Damaged { path: change.path.to_owned(), place, found }
 }
 
-/// The number of the first record of a snapshot that a member needs which has these.
+/// The number of the first snapshot record that a member with the extent `own` needs.
 fn first_lacking(own: &Extent, snapshot: &Extent) -> u64 {
     if own.cleared == snapshot.cleared { own.records } else { 0 }
 }
@@ -131,28 +128,28 @@ fn part(records: &Detached, first: u64, end: u64) -> Result<Part, JournalError> 
         return Ok(Part { first, end: first, content: Vec::new() });
     }
     let content = records.view().some(&RECORDS, first..end, PIECE_BYTES_MAX)?;
-    // Behind the last record of all there may be numbers whose records were removed.
+    // The numbers after the last remaining record may belong to removed records.
     let end = content.last().map_or(end, |(last, _)| last + 1);
     Ok(Part { first, end, content })
 }
 
-/// The place where the pieces of a snapshot gather at the member that needs it.
+/// The receiver's state for staging the pieces of a snapshot.
 #[derive(Default)]
 pub(super) struct Arrivals {
-    /// The number after the last record that has come in.
+    /// The number after the last staged record.
     end: u64,
-    /// [`Extent::cleared`] of the snapshots from which they are: what they have in common fits
-    /// together.
+    /// [`Extent::cleared`] of the snapshots that the pieces are from. Pieces of different snapshots
+    /// can be combined if it is equal.
     cleared: u64,
 }
 
 impl Arrivals {
-    /// Throws away what an earlier process left.
+    /// Discards the pieces that an earlier process staged.
     pub(super) fn clear(store: &Store) -> Result<(), JournalError> {
         store.write(Durability::None, |change| change.remove(&INCOMING, ..).map(drop))
     }
 
-    /// Stores the content of a piece if it continues what is here.
+    /// Stages a piece if it continues the records that are here.
     ///
     /// Returns the number of the first record that is still missing.
     pub(super) async fn take(

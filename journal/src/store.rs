@@ -1,5 +1,5 @@
-//! The journal's one open file: runs transactions on it and remembers its first failure.
-//! Never interprets what is stored, and never opens or repairs the file.
+//! The journal's open file: runs transactions on it and remembers its first failure. It never
+//! interprets the contents, and never opens or repairs the file.
 
 use super::Size;
 use super::error::JournalError;
@@ -20,27 +20,26 @@ pub(super) struct Store {
     installing: watch::Sender<bool>,
 }
 
-/// The journal as it was at one moment, for whoever reads it bit by bit. Once the file is closed,
-/// every reading fails.
+/// A long-lived read transaction, for reading a consistent snapshot in batches. Reads fail once the
+/// file is closed.
 pub(super) struct Detached {
     path: PathBuf,
     transaction: ReadTransaction,
 }
 
 impl Detached {
-    /// The view of that moment.
     pub(super) fn view(&self) -> View<'_> {
         View { path: &self.path, transaction: &self.transaction }
     }
 
-    /// The error of a reading that nobody finished.
+    /// The error for a read that did not finish.
     pub(super) fn closed(&self) -> JournalError {
         JournalError::Closed { path: self.path.clone() }
     }
 }
 
 impl Store {
-    /// Takes over an open and checked file.
+    /// Takes ownership of an open, verified file.
     pub(super) fn new(path: PathBuf, database: Database) -> Self {
         Self {
             path,
@@ -50,24 +49,23 @@ impl Store {
         }
     }
 
-    /// The file.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The first failure. After one the file takes no more writes until it is opened again.
+    /// The first failure. After it, the file accepts no writes until it is reopened.
     pub(super) fn failure(&self) -> Option<JournalError> {
         self.failure.get().cloned()
     }
 
-    /// Says that a snapshot is about to be installed, or that it has been.
+    /// Marks the start or end of a snapshot installation.
     pub(super) fn set_installing(&self, installing: bool) {
         self.installing.send_replace(installing);
     }
 
-    /// Returns once no snapshot is on its way into the file; with the failure that kept it out.
+    /// Waits until no snapshot is being installed. Returns the storage failure, if there was one.
     pub(super) async fn installed(&self) -> Result<(), JournalError> {
-        // The sender lives as long as the store: there is no other end of the wait.
+        // The sender lives as long as the store, so the wait cannot fail.
         let _ = self.installing.subscribe().wait_for(|installing| !installing).await;
         self.failure().map_or(Ok(()), Err)
     }
@@ -83,8 +81,8 @@ impl Store {
         })
     }
 
-    /// The journal as it is now, for as long as it is needed. Room that is freed meanwhile can only
-    /// be used again afterwards.
+    /// Opens a long-lived read transaction. Space that is freed meanwhile is not reused until it is
+    /// dropped.
     pub(super) fn detached(&self) -> Result<Detached, JournalError> {
         self.with_database(|database| {
             let transaction = database.begin_read().map_err(|error| self.error(error))?;
@@ -92,7 +90,6 @@ impl Store {
         })
     }
 
-    /// How large the journal is.
     pub(super) fn size(&self) -> Result<Size, JournalError> {
         let progress: Progress = self.read(|view| view.field(APPLIED))?.unwrap_or_default();
         let file = std::fs::metadata(&self.path);
@@ -108,7 +105,7 @@ impl Store {
     ) -> Result<T, JournalError> {
         let done = self.try_write(durability, work);
         if let Err(error) = &done {
-            // A later one only repeats that the file is no longer usable; the first says why.
+            // Keep only the first failure: it has the cause, and later ones merely follow from it.
             let _ = self.failure.set(error.clone());
             self.set_installing(false);
         }
@@ -129,20 +126,19 @@ impl Store {
         })
     }
 
-    /// Makes everything durable and gives the file back, once what is under way has ended. Later
-    /// calls fail with `Closed`.
+    /// Waits for running transactions, then syncs and closes the file. Later calls fail with
+    /// `Closed`.
     pub(super) fn close(&self) -> Result<(), JournalError> {
         let taken = self.database.write().unwrap_or_else(PoisonError::into_inner).take();
         let database = taken.ok_or_else(|| JournalError::Closed { path: self.path.clone() })?;
         database.close().map_err(|error| self.failure().unwrap_or_else(|| self.error(error)))
     }
 
-    /// Whether the file was given back.
     pub(super) fn is_closed(&self) -> bool {
         self.database.read().unwrap_or_else(PoisonError::into_inner).is_none()
     }
 
-    /// Keeps the file open for as long as the work takes, which must not ask for it again.
+    /// Keeps the file open while `work` runs. Not reentrant.
     fn with_database<T>(
         &self,
         work: impl FnOnce(&Database) -> Result<T, JournalError>,
@@ -159,7 +155,7 @@ impl Store {
     }
 }
 
-/// Runs file work where it blocks no other task.
+/// Runs file I/O on a blocking thread.
 pub(super) async fn blocking<T: Send + 'static>(
     store: &Arc<Store>,
     work: impl FnOnce(&Store) -> Result<T, JournalError> + Send + 'static,
@@ -174,12 +170,12 @@ pub(super) async fn blocking<T: Send + 'static>(
     }
 }
 
-/// The form in which Raft takes a failed read.
+/// Converts a read error into openraft's error type.
 pub(super) fn read_failed(error: JournalError) -> StorageError {
     StorageIOError::read(AnyError::new(&error)).into()
 }
 
-/// The form in which Raft takes a failed write.
+/// Converts a write error into openraft's error type.
 pub(super) fn write_failed(error: JournalError) -> StorageError {
     StorageIOError::write(AnyError::new(&error)).into()
 }

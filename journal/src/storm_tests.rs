@@ -1,5 +1,5 @@
-//! Random cuts, losses, restarts and appends by seed: whatever happens, what was acknowledged is
-//! on every member in the end, in its place, once.
+//! Randomised fault injection by seed: partitions, message loss and restarts during appends. Every
+//! acknowledged entry must end up on every member, at its position, exactly once.
 
 use super::test_members::{Members, PATIENCE_OF_TESTS, Random, SHORT_PATIENCE, within};
 use super::*;
@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const STEPS: u64 = 25;
 
-/// What the appenders know.
+/// The state that the appenders share.
 #[derive(Default)]
 struct Account {
     acknowledged: Mutex<Vec<Record>>,
     over: AtomicBool,
 }
 
-/// Appends wherever this node leads, until the storm is over. No entry is tried twice.
+/// Appends whenever this node is the leader, until told to stop. No entry is retried.
 async fn append_as(node: NodeId, members: Arc<Members>, account: Arc<Account>) {
     let mut number = 0;
     let mut own = Vec::new();
@@ -36,7 +36,7 @@ async fn append_as(node: NodeId, members: Arc<Members>, account: Arc<Account>) {
     assert!(own.is_sorted_by(|before, after| before < after), "{node} was answered out of order");
 }
 
-/// One thing that happens to the members.
+/// Injects or heals one random fault.
 async fn strike(members: &Members, random: &mut Random) {
     let mut pick = || members.nodes[random.below(3) as usize];
     let (node, other) = (pick(), pick());
@@ -97,7 +97,7 @@ async fn storm(seed: u64) {
     members.stop_all().await;
 }
 
-/// Seeds of the storms: those in `WALLABY_TEST_STORMS`, such as `7..9`, or the first few.
+/// The seeds to run: the range in `WALLABY_TEST_STORMS`, such as `7..9`, or the first few.
 fn seeds() -> std::ops::Range<u64> {
     let Ok(chosen) = std::env::var("WALLABY_TEST_STORMS") else { return 0..4 };
     let (first, end) = chosen.split_once("..").expect("two numbers with .. between them");

@@ -1,6 +1,6 @@
-//! The tables of a journal's file, and access to them inside one transaction. The storage layer has
-//! verified the checksum of every page when it opened the file.
-//! Decides nothing: neither when to commit, nor what an entry means.
+//! The tables of a journal's file, and access to them within a transaction. The storage layer
+//! verified every page's checksum when it opened the file. This module neither commits nor
+//! interprets entries.
 
 use super::error::{JournalError, Place};
 use redb::{
@@ -14,7 +14,7 @@ use wallaby_core::ids::Seq;
 /// The newest version of the file's format that this build reads and writes.
 pub(super) const VERSION: u32 = 3;
 
-/// A table of payloads under ascending numbers.
+/// A table of payloads keyed by ascending numbers.
 pub(super) struct Numbered {
     name: &'static str,
     place: fn(u64) -> Place,
@@ -26,8 +26,8 @@ pub(super) const LOG: Numbered = Numbered { name: "log", place: Place::LogEntry 
 pub(super) const RECORDS: Numbered =
     Numbered { name: "records", place: |number| Place::Record(Seq(number)) };
 
-/// Records of a snapshot that has not come in as a whole: sequence number → record. Only in the
-/// files of journals that have several members.
+/// Staged records of a partially received snapshot: sequence number → record. Exists only in
+/// replicated journals.
 pub(super) const INCOMING: Numbered =
     Numbered { name: "incoming", place: |number| Place::Record(Seq(number)) };
 
@@ -41,14 +41,14 @@ impl Numbered {
         TableDefinition::new(self.name)
     }
 
-    /// The error of a number that does not follow the one before it.
+    /// The error for a missing key in a table that must be contiguous.
     pub(super) fn gap(&self, path: &Path, expected: u64) -> JournalError {
         let place = (self.place)(expected);
         JournalError::Damaged { path: path.to_owned(), place, found: "it is missing".to_owned() }
     }
 }
 
-/// A consistent view of the journal.
+/// A read transaction on the journal.
 pub(super) struct View<'a> {
     pub(super) path: &'a Path,
     pub(super) transaction: &'a ReadTransaction,
@@ -87,8 +87,7 @@ impl View<'_> {
         })
     }
 
-    /// The first payloads of a range of numbers: as many as have `bytes_max` together,
-    /// but at least one.
+    /// The first payloads of a range: as many as fit in `bytes_max`, but at least one.
     pub(super) fn some(
         &self,
         table: &Numbered,
@@ -134,7 +133,7 @@ impl View<'_> {
     }
 }
 
-/// A change of the journal that is not committed yet.
+/// A write transaction on the journal.
 pub(super) struct Change<'a> {
     pub(super) path: &'a Path,
     pub(super) transaction: &'a WriteTransaction,
@@ -153,7 +152,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The first payloads of a range of numbers, as [`View::some`] gives them.
+    /// The first payloads of a range, like [`View::some`].
     pub(super) fn some(
         &self,
         table: &Numbered,
@@ -178,7 +177,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Removes a range of numbers; how many of them there were.
+    /// Removes a range of keys, and returns how many existed.
     pub(super) fn remove(
         &self,
         table: &Numbered,
@@ -220,12 +219,12 @@ impl Change<'_> {
     }
 }
 
-/// The bytes of a value; the reverse of [`decode`].
+/// Serialises a value; the inverse of [`decode`].
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(value).expect("the journal's own types have a binary form")
 }
 
-/// The value of bytes that [`encode`] made.
+/// Deserialises bytes from [`encode`].
 pub(super) fn decode<T: DeserializeOwned>(
     path: &Path,
     place: Place,

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// No condition that a test waits for may take longer.
+/// The timeout of every wait in these tests.
 pub(super) const PATIENCE_OF_TESTS: Duration = Duration::from_secs(60);
 /// The wait for a quorum where a test expects none. It is shorter than the timeout of one lost
 /// call, so it must not be used for an append that has to succeed.
@@ -18,7 +18,7 @@ pub(super) const SHORT_PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) type Entries = Vec<Record>;
 
-/// Numbers that look random and are the same for the same seed (xorshift64*).
+/// A seeded pseudo-random number generator (xorshift64*).
 pub(super) struct Random(u64);
 
 impl Random {
@@ -34,7 +34,7 @@ impl Random {
     }
 }
 
-/// What has been carried from member to member.
+/// Statistics of the messages between members.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Carried {
     pub(super) pieces: u64,
@@ -42,7 +42,7 @@ pub(super) struct Carried {
     pub(super) largest: usize,
 }
 
-/// The way between all members.
+/// The simulated network between all members.
 pub(super) struct Links {
     members: Mutex<BTreeMap<NodeId, Journal>>,
     cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
@@ -50,7 +50,7 @@ pub(super) struct Links {
     carried: Mutex<Carried>,
 }
 
-/// One member's end of the links.
+/// One member's transport.
 struct End {
     links: Arc<Links>,
     node: NodeId,
@@ -92,7 +92,7 @@ impl Transport for End {
                 return Err(TransportError::Unreachable("it is stopped".to_owned()));
             };
             links.count(call, body.len());
-            // The other side goes on with its work even if nobody waits for the answer any more.
+            // The receiver finishes handling the call even if the sender has timed out.
             let work = tokio::spawn(async move { member.answer(call, &body).await });
             let answer = timeout_at(deadline, work).await;
             if !links.passes(to, from) {
@@ -113,7 +113,7 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// Members that run and wait to be founded.
+    /// Starts members without bootstrapping them.
     pub(super) async fn waiting(count: u64) -> Self {
         let links = Links {
             members: Mutex::default(),
@@ -129,7 +129,7 @@ impl Members {
         members
     }
 
-    /// Members that vote.
+    /// Starts members and bootstraps them all as voters.
     pub(super) async fn founded(count: u64) -> Self {
         let members = Self::waiting(count).await;
         members.journal(NodeId(1)).found(&members.nodes).await.unwrap();
@@ -148,7 +148,7 @@ impl Members {
         recovery
     }
 
-    /// Closes a member; what it is asked from then on, it does not hear.
+    /// Closes a member, which is unreachable from then on.
     pub(super) async fn stop(&self, node: NodeId) {
         let journal = self.links.members.lock().unwrap().remove(&node);
         journal.expect("it runs").close().await.unwrap();
@@ -183,7 +183,7 @@ impl Members {
         self.links.cut.lock().unwrap().clear();
     }
 
-    /// Loses this share of all calls, and of all answers.
+    /// Drops this percentage of all requests and responses.
     pub(super) fn lose(&self, percent: u64) {
         self.links.lost_percent.lock().unwrap().0 = percent;
     }
@@ -192,7 +192,7 @@ impl Members {
         self.links.carried.lock().unwrap().clone()
     }
 
-    /// The member that more than half of the voters follow, other than those named, and its term.
+    /// Waits for a leader that a quorum confirms and that is not in `not`. Returns it and its term.
     pub(super) async fn leader_but(&self, not: &[NodeId]) -> (NodeId, Term) {
         within(PATIENCE_OF_TESTS, "a leader emerges", async || {
             for node in self.nodes.iter().filter(|node| !not.contains(node)) {
@@ -233,7 +233,7 @@ impl Members {
         .await;
     }
 
-    /// Waits until a member has this many records; returns them.
+    /// Waits until a member has applied `count` records, and returns its records.
     pub(super) async fn records(&self, node: NodeId, count: u64) -> Entries {
         let journal = self.journal(node);
         let mut applied = journal.applied();
@@ -243,7 +243,7 @@ impl Members {
         journal.read(Seq(0)).await.unwrap()
     }
 
-    /// Waits until all members that run have exactly these records.
+    /// Waits until all running members have exactly these records.
     pub(super) async fn all_have(&self, expected: &Entries) {
         for node in self.nodes.iter().filter(|node| self.running(**node).is_some()) {
             assert_eq!(&self.records(*node, expected.len() as u64).await, expected, "{node}");
@@ -259,7 +259,7 @@ impl Members {
     }
 }
 
-/// Waits until a question has an answer.
+/// Polls until `question` returns a value.
 pub(super) async fn within<T, F: Future<Output = Option<T>>>(
     limit: Duration,
     what: &str,
@@ -275,7 +275,7 @@ pub(super) async fn within<T, F: Future<Output = Option<T>>>(
     }
 }
 
-/// The error of something that must not have worked.
+/// Asserts that a call failed, and returns its error.
 pub(super) fn refused<T: Debug>(result: Result<T, JournalError>) -> JournalError {
     result.expect_err("it was refused")
 }

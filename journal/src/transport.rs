@@ -1,5 +1,5 @@
-//! What a journal asks of the links between its members: carry some bytes there, and the answer
-//! back. Knows neither what the bytes mean nor where a member is.
+//! The transport that a journal needs between its members: send bytes and return the response. The
+//! interface knows neither what the bytes mean nor members' addresses.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,36 +10,37 @@ use wallaby_core::ids::NodeId;
 /// A future that can be moved between threads.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// What members ask each other.
+/// The kinds of RPC between members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Store these entries of the log; without any, a heartbeat.
+    /// Raft's AppendEntries; without entries, a heartbeat.
     Append,
-    /// Elect me.
+    /// Raft's RequestVote.
     Vote,
-    /// Would you elect me?
+    /// Pre-Vote: asks whether the receiver would grant its vote.
     PreVote,
-    /// I lead, and will not for long: stand for election.
+    /// Leadership transfer (TimeoutNow): the leader asks the receiver to start an election.
     Abdicate,
-    /// Take these records of a snapshot, for the log no longer reaches back to where you are.
+    /// A piece of a snapshot, for a member that is behind the start of the log.
     Snapshot,
-    /// I still lead. Answered without waiting for the log.
+    /// An out-of-band heartbeat, answered without waiting for the log.
     Beat,
 }
 
 impl Call {
-    /// All of them.
+    /// All users, by name.
     pub const ALL: [Self; 6] =
         [Self::Append, Self::Vote, Self::PreVote, Self::Abdicate, Self::Snapshot, Self::Beat];
 }
 
-/// Carries calls to the other members of a journal. The other side hands the body to
+/// Sends RPCs to the other members of a journal. The receiver passes the body to
 /// [`Journal::answer`](super::Journal::answer).
 ///
-/// Bodies are small: at most 1 MiB and the largest single append. The journal copes with calls
-/// that are lost, late, repeated or out of order, but not with bodies that changed on the way.
+/// A body is at most 1 MiB plus the largest single append. The journal tolerates lost, delayed,
+/// duplicated and reordered calls, but not corrupted bodies.
 pub trait Transport: Send + Sync + 'static {
-    /// Asks a member, and returns its answer within `timeout` or not at all.
+    /// Sends a request to a member. Returns its response, or an error after `timeout` at the
+    /// latest.
     fn send(
         &self,
         to: NodeId,
@@ -49,21 +50,21 @@ pub trait Transport: Send + Sync + 'static {
     ) -> BoxFuture<Result<Vec<u8>, TransportError>>;
 }
 
-/// Why a call has no answer. Only for the first is it sure that the member did not hear it.
+/// Why an RPC has no response. Only `Unreachable` guarantees that the request was not delivered.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TransportError {
-    /// There is no way to the member at present; not tried again for a moment.
+    /// The member cannot be reached; Raft backs off before retrying.
     #[error("cannot be reached: {0}")]
     Unreachable(String),
-    /// It did not answer in time.
+    /// The member did not respond in time.
     #[error("did not respond in time")]
     TimedOut,
-    /// It answered that it could not.
+    /// The member responded with an error.
     #[error("rejected: {0}")]
     Refused(String),
 }
 
-/// The links of a member that stands alone.
+/// The transport of a single-member journal.
 pub(super) struct Alone;
 
 impl Transport for Alone {

@@ -21,7 +21,7 @@ use wallaby_core::ids::{NodeId, Seq, Term};
 /// opening verifies, cover the same bytes.
 const SEAL_BYTES: usize = 18;
 
-/// What the records of a journal are.
+/// Whether a journal belongs to a run folder or to a cluster node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Entries of one study.
@@ -30,7 +30,7 @@ pub(super) enum Kind {
     Node,
 }
 
-/// Converts the file in one transaction; false if it does not have format 1.
+/// Converts the file in one transaction. Returns `false` if it does not have format 1.
 pub(super) fn convert(path: &Path, kind: Kind) -> Result<bool, JournalError> {
     let failed = |error: redb::Error| JournalError::from_storage(path, error);
     let mut database = opening::open(path)?.database;
@@ -77,7 +77,7 @@ impl Conversion<'_> {
         self.old.field_bytes(name)?.map(read).transpose()
     }
 
-    /// Returns whether the field is set.
+    /// Copies a field unchanged. Returns whether it is set.
     fn carry_over<T: Serialize + DeserializeOwned>(
         &self,
         name: &'static str,
@@ -86,7 +86,7 @@ impl Conversion<'_> {
         self.new.set_field(name, &value).map(|()| true)
     }
 
-    /// Returns how many records there are now.
+    /// Returns the number of records after the conversion.
     fn convert_records(&self, converter: &mut Converter, voters: u32) -> Result<u64, JournalError> {
         let mut converted = Vec::new();
         self.old.visit(&RECORDS, .., |number, sealed| {
@@ -126,7 +126,7 @@ impl Conversion<'_> {
         })
     }
 
-    /// The record that a cluster's journal now starts with.
+    /// The bootstrap record that a cluster's journal starts with since format 2.
     fn founding(&self, voters: u32) -> Option<Vec<u8>> {
         let founded = ClusterRecord::Founded { cluster: CLUSTER, voters, after: None };
         (self.kind == Kind::Node).then(|| founded.encode())
@@ -163,7 +163,8 @@ fn log_entry(bytes: &[u8]) -> postcard::Result<Entry> {
     if variant != NORMAL {
         return from_bytes(bytes);
     }
-    // An empty list announced a term and the actual list; other groups counted in any term.
+    // An empty list was followed by a term and the actual list. Other groups were valid in any
+    // term.
     let (term, entries) = match take_from_bytes::<Vec<Vec<u8>>>(group)? {
         (entries, rest) if entries.is_empty() => from_bytes(rest)?,
         (entries, _) => (Term(log_id.leader_id.term), entries),
