@@ -1,11 +1,11 @@
-//! Claims about the blob store, on real folders and a real full disk.
+//! Tests of the blob store, on real folders and a real full disk.
 
 use super::*;
 use std::fs;
 use tempfile::TempDir;
 use wallaby_util::test_disk::SmallDisk;
 
-/// Bytes of any length that no two numbers share.
+/// Pseudo-random bytes that differ for each `number`.
 fn bytes(number: u64, length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length];
     blake3::Hasher::new().update(&number.to_le_bytes()).finalize_xof().fill(&mut bytes);
@@ -56,7 +56,7 @@ fn an_order_to_remove_a_blob_spares_one_that_has_come_since() {
     let store = Arc::new(BlobStore::open(folder.path()).unwrap());
     let digest = store.put(bytes(1, 1000), false).unwrap();
     let known = store.stamp(&digest).unwrap();
-    // It is made again, then fetched again, then wanted again.
+    // The blob is stored again, then fetched again, then renewed.
     store.put(bytes(1, 1000), false).unwrap();
     assert!(store.stamp(&digest).unwrap() > known);
     assert!(!store.remove_up_to(&digest, known).unwrap());

@@ -1,16 +1,16 @@
-//! The memory for blobs on their way. Nobody has to wait for it, since a source that says nothing
-//! counts as dead: the more blobs are on their way, the smaller are the parts in which they move.
+//! The memory budget for blob transfers. A transfer never waits for memory, because a silent source
+//! is considered dead. Instead, the more transfers there are, the smaller their parts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Smaller parts would take more time than they save memory.
+/// Smaller parts would cost more time than the memory they save is worth.
 const PART_BYTES_MIN: usize = 16 << 10;
 
-/// Parts of a blob that are in memory at once: one moves, while the next one is read or written.
+/// Parts in memory per transfer: one is on the network while the next is read or written.
 const PARTS: usize = 2;
 
-/// A number of bytes that all blobs on their way share.
+/// The bytes that all transfers share, and the number of active transfers.
 #[derive(Debug)]
 pub(super) struct Buffers {
     bytes: usize,
@@ -23,7 +23,7 @@ impl Buffers {
     }
 }
 
-/// A blob on its way, until it is dropped.
+/// One transfer's share of the budget, released on drop.
 #[derive(Debug)]
 pub(crate) struct Buffer(Arc<Buffers>);
 
@@ -33,7 +33,7 @@ impl Buffer {
         Self(Arc::clone(buffers))
     }
 
-    /// How large its next part may be, if more than `most` bytes are of no use.
+    /// The size of this transfer's next part, at most `most` bytes.
     pub(crate) fn part_bytes(&self, most: usize) -> usize {
         let blobs = self.0.blobs.load(Relaxed).max(1);
         (self.0.bytes / blobs / PARTS).clamp(PART_BYTES_MIN.min(most), most)

@@ -1,6 +1,6 @@
-//! The files in `chunks/`, which large checkpoints share. Each stays while a stored recipe, a reader
-//! or a writer refers to it. A node also caches those that several checkpoints had, such as a frozen
-//! backbone, for the trial's return.
+//! The reference-counted files in `chunks/`, which large checkpoints share. A chunk is kept while a
+//! stored recipe, a reader or a writer refers to it. A node also caches chunks that several
+//! checkpoints shared, such as a frozen backbone, in case the trial hops back.
 
 use super::error::BlobError;
 use super::files::{UNFINISHED, sync_folder};
@@ -19,15 +19,15 @@ use wallaby_util::private;
 struct Usage {
     references: u32,
     is_durable: bool,
-    /// How many checkpoints have had it.
+    /// How many stored checkpoints have contained it.
     recipes: u32,
 }
 
-/// The chunks that nothing refers to, and that stay nevertheless.
+/// Unreferenced chunks that are kept for reuse.
 #[derive(Debug, Default)]
 struct Cache {
     is_enabled: bool,
-    /// The oldest first. Some may be in use again.
+    /// Oldest first. Some may be referenced again.
     chunks: VecDeque<Chunk>,
     /// Twice the largest checkpoint so far.
     bytes_max: u64,
@@ -36,7 +36,7 @@ struct Cache {
 #[derive(Debug)]
 pub(super) struct Chunks {
     folder: PathBuf,
-    /// False if another process may have the store open: then no file is removed.
+    /// False if the store is read-only; then no file is removed.
     is_owner: bool,
     usage: Mutex<BTreeMap<Digest, Usage>>,
     /// Locked before `usage`.
@@ -98,7 +98,7 @@ impl Chunks {
         self.shrink(&mut cache, bytes_max);
     }
 
-    /// Whether there was anything in it.
+    /// Empties the cache. Returns whether it held any chunks.
     pub(super) fn clear_cache(&self) -> bool {
         let mut cache = self.cache();
         let had_chunks = !cache.chunks.is_empty();
@@ -126,7 +126,7 @@ impl Chunks {
 
     pub(super) fn discard(&self, digest: &Digest) {
         if self.is_owner {
-            // What stays is swept at the next opening.
+            // If this fails, the file is swept when the store is next opened.
             let _ = fs::remove_file(self.path(digest));
         }
     }
@@ -135,7 +135,7 @@ impl Chunks {
         fs::read_dir(&self.folder).into_iter().flatten().flatten()
     }
 
-    /// Removes what a crash has left without a recipe.
+    /// Removes the chunks that no recipe refers to, which a crash may leave.
     pub(super) fn sweep(&self) {
         for file in self.files().filter(|_| self.is_owner) {
             let digest = file.file_name().to_str().and_then(Digest::from_hex);
@@ -149,12 +149,12 @@ impl Chunks {
         self.files().filter_map(|file| file.metadata().ok()).map(|it| it.len()).sum()
     }
 
-    /// Does not verify it.
+    /// Whether the chunk's file exists with the right length. Does not verify its contents.
     pub(super) fn contains(&self, chunk: &Chunk) -> bool {
         fs::metadata(self.path(&chunk.digest)).is_ok_and(|it| it.len() == chunk.bytes)
     }
 
-    /// Stores a chunk that is retained, unless it is there and intact.
+    /// Stores a chunk, unless an intact copy exists. The caller must have retained it.
     pub(super) fn write(&self, digest: &Digest, bytes: &[u8]) -> Result<(), BlobError> {
         let path = self.path(digest);
         if fs::read(&path).is_ok_and(|stored| stored == bytes) {

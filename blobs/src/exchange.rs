@@ -1,8 +1,9 @@
-//! Blobs between nodes, over HTTP: fetched from whoever has them, given to whoever asks, verified
-//! before they get their name. Knows addresses and digests; never decides who holds what.
+//! Blob transfer between nodes over HTTP: fetches blobs from their holders, serves them to peers,
+//! and verifies them before committing. It knows addresses and digests, and never decides
+//! placement.
 //!
-//! Bytes stream both ways, so a blob of any size takes a few parts' worth of memory, and files are
-//! read and written where blocking is allowed.
+//! Transfers stream in both directions, so a blob of any size needs memory for only a few parts.
+//! File I/O runs on blocking threads.
 
 mod announced;
 mod error;
@@ -29,14 +30,14 @@ use transfer::Order;
 use wallaby_core::ids::Digest;
 use wallaby_links::peers::Peers;
 
-/// How long the last source that is left may send nothing.
+/// How long the last remaining source may be idle.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// A source before others may send nothing for this part of the patience, when it is asked first.
+/// In the first round, the idle timeout is divided by this for every source but the last.
 const HURRY: u32 = 5;
-/// How often somebody who wants a blob joins others' transfers that fail.
+/// How often a caller may join another caller's transfer that then fails.
 const JOINS_MAX: u32 = 4;
 
-/// The blobs of this node and the ways to those of the others. Clones are the same exchange.
+/// A shared handle to this node's blob store and its connections to the other nodes.
 #[derive(Clone)]
 pub struct Exchange {
     inner: Arc<Inner>,
@@ -44,28 +45,28 @@ pub struct Exchange {
 
 struct Inner {
     blobs: Arc<BlobStore>,
-    /// The other nodes, unless this one is alone.
+    /// Connections to the other nodes; `None` without a cluster.
     peers: Option<Peers>,
     limits: Limits,
     under_way: Mutex<BTreeMap<Digest, watch::Receiver<Outcome>>>,
     patience: Duration,
 }
 
-/// How a transfer ended, once it has: with the bytes of the blob, or why not.
+/// A transfer's result, the bytes moved or an error; `None` while it is in flight.
 type Outcome = Option<Result<u64, FetchError>>;
 
-/// A blob that is here now.
+/// The result of a successful fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fetched {
-    /// Bytes of the blob; if it was moved, without the chunks that were here already.
+    /// The blob's size; if it was transferred, excluding the chunks that were already here.
     pub bytes: u64,
-    /// Whether it was moved for this call: not if it was here already, nor if it came by a
-    /// transfer that another call had begun. So each transfer counts once.
+    /// Whether this call transferred it. False if it was already here, or if another call started
+    /// the transfer, so that each transfer counts once.
     pub moved: bool,
 }
 
 impl Exchange {
-    /// An exchange for a store, with nothing under way; without `peers` only what is here is found.
+    /// Creates an exchange for a store. Without `peers`, only local blobs are found.
     pub fn new(blobs: Arc<BlobStore>, peers: Option<Peers>) -> Self {
         Self::with_patience(blobs, peers, PATIENCE)
     }
@@ -75,19 +76,20 @@ impl Exchange {
         Self { inner: Arc::new(Inner { blobs, peers, limits, under_way, patience }) }
     }
 
-    /// Sees to it that a blob is here: at once if it is, else by asking `sources` (`host:port`)
-    /// one after the other. A source that stops for 1 s or breaks off is left for the next one,
-    /// which goes on where it stopped, the last one if it stops for 5 s; if that was in vain, all
-    /// are asked again and given 5 s each. One whose bytes are wrong is not asked again. All who want
-    /// a blob share one transfer, and it goes on if they stop waiting. At most 8 blobs are moved
-    /// at once, 3 from one source; the others wait.
+    /// Ensures that a blob is stored locally, fetching it from `sources` (`host:port`) in order if
+    /// needed.
     ///
-    /// With `durable` the blob survives a loss of power once this returns. What is here already
-    /// is not verified again; reading it does that.
+    /// If a source disconnects or is idle for 1 s (5 s for the last one), the next source resumes
+    /// at the same offset. If all fail, each is tried again with 5 s. A source that sent wrong
+    /// bytes is not retried. Concurrent callers share one transfer, which continues even if they
+    /// stop waiting. At most 8 transfers run at once, 3 per source; the others wait.
+    ///
+    /// With `durable` the blob is synced to disk before this returns. A blob that is already here
+    /// is not verified; reading it does that.
     ///
     /// # Errors
-    /// `Sources` with what each source said, `Store` if it cannot be kept here (see
-    /// [`FetchError::is_full`]), `BrokenOff` if this process is stopping.
+    /// `Sources` with each source's failure, `Store` if it cannot be stored (see
+    /// [`FetchError::is_full`]), `BrokenOff` if this process is shutting down.
     pub async fn fetch(
         &self,
         digest: Digest,
@@ -114,7 +116,7 @@ impl Exchange {
         Err(failed)
     }
 
-    /// The length of a blob if it is here, and durable if it must be.
+    /// The length of a blob if it is stored locally. With `durable`, also syncs it.
     async fn at_hand(&self, digest: Digest, durable: bool) -> Result<Option<u64>, FetchError> {
         let blobs = Arc::clone(&self.inner.blobs);
         let found = blocking(move || {
@@ -131,7 +133,7 @@ impl Exchange {
         }
     }
 
-    /// The transfer of a blob that is under way, or one that begins now; whether it begins now.
+    /// Joins the blob's in-flight transfer, or starts one. The flag is true if it started one.
     fn transfer(&self, order: Order) -> (watch::Receiver<Outcome>, bool) {
         let digest = order.digest;
         let mut under_way = self.inner.under_way();
@@ -143,7 +145,8 @@ impl Exchange {
         let entry = Entry { inner: Arc::clone(&self.inner), digest };
         tokio::spawn(async move {
             let ended = transfer::run(&entry.inner, &order).await;
-            // Whoever comes from now on begins anew; whoever is here learns how it ended.
+            // Deregister first: later callers start a new transfer, and current waiters get this
+            // result.
             drop(entry);
             tell.send_replace(Some(ended));
         });
@@ -158,7 +161,7 @@ impl Inner {
     }
 }
 
-/// A transfer in the list of those under way, until it is dropped.
+/// Keeps a transfer in the in-flight map until it is dropped.
 struct Entry {
     inner: Arc<Inner>,
     digest: Digest,

@@ -1,5 +1,5 @@
-//! Blobs as files: `ab/cdef…` for the digest `abcdef…`. Writes aside, syncs, renames, verifies.
-//! Keeps nothing in memory but which of its folders are known to survive a loss of power.
+//! Blobs as files: the digest `abcdef…` is stored at `ab/cdef…`. Writes go to a temporary file,
+//! which is synced and renamed. Its only state in memory is which folders are known to be durable.
 
 use super::error::BlobError;
 use super::recipe::Recipe;
@@ -15,9 +15,9 @@ use wallaby_core::ids::Digest;
 use wallaby_util::atomic_file::{self, Durability};
 use wallaby_util::private;
 
-/// How many digits of a digest name the folder.
+/// How many leading hex digits of a digest form the folder name.
 const FOLDER_DIGITS: usize = 2;
-/// How the name of a file begins that is not a blob yet.
+/// The name prefix of temporary and partial files.
 pub(super) const UNFINISHED: &str = ".unfinished-";
 
 /// The extension of a blob that is stored as a [`Recipe`].
@@ -39,7 +39,7 @@ fn path_in(root: &Path, digest: &Digest) -> PathBuf {
 }
 
 impl Files {
-    /// Takes over a folder, creating it if need be, and removes unfinished files.
+    /// Opens or creates the folder as its owner, and removes partial files.
     pub(super) fn open(root: &Path) -> Result<Self, BlobError> {
         private::create_folder(root).map_err(|error| BlobError::from_io(root, error))?;
         let parent = root.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -50,7 +50,7 @@ impl Files {
         let files = Self::at(root);
         for name in names_in(root)?.iter().filter(|it| it.to_string_lossy().starts_with(UNFINISHED))
         {
-            // The working folder of a worker that a loss of power has ended.
+            // A worker's scratch folder, left by a crash or power loss.
             let _ = fs::remove_dir_all(root.join(name));
         }
         files.visit(|_, name, path| match name.to_str() {
@@ -62,7 +62,7 @@ impl Files {
         Ok(files)
     }
 
-    /// Touches nothing.
+    /// A handle to the folder that does no I/O.
     pub(super) fn at(root: &Path) -> Self {
         Self { root: root.to_owned(), writes: AtomicU64::new(0), durable_folders: Mutex::default() }
     }
@@ -93,7 +93,7 @@ impl Files {
         self.sync_folders_of(digest)
     }
 
-    /// Creates `path` whole or not at all.
+    /// Creates `path` atomically, through a temporary file.
     fn replace(
         &self,
         digest: &Digest,
@@ -106,48 +106,49 @@ impl Files {
         create(&aside)
             .and_then(|()| atomic_file::replace(&aside, path, Durability::Unsynced))
             .map_err(|error| {
-                // The first error is the one to tell; what stays here goes at the next opening.
+                // Report the first error. If this fails too, the file is removed when the store is
+                // next opened.
                 let _ = fs::remove_file(&aside);
                 BlobError::from_io(path, error)
             })
     }
 
-    /// How many files were written since the opening.
+    /// The number of files written since the store was opened.
     #[cfg(test)]
     pub(super) fn writes(&self) -> u64 {
         self.writes.load(Ordering::Relaxed)
     }
 
-    /// Bytes free where the files lie, for this process.
+    /// The free bytes on the file system that this process may use.
     pub(super) fn room(&self) -> u64 {
         let told = rustix::fs::statvfs(&self.root);
         told.map_or(u64::MAX, |told| told.f_bavail.saturating_mul(told.f_frsize))
     }
 
-    /// The folder of all of them.
+    /// The store's root folder.
     pub(super) fn folder(&self) -> &Path {
         &self.root
     }
 
-    /// Where a blob lies, or would lie.
+    /// The path of a blob, whether or not it exists.
     pub(super) fn path(&self, digest: &Digest) -> PathBuf {
         path_in(&self.root, digest)
     }
 
-    /// Where the bytes of a blob are gathered by the one who may go on with them later.
+    /// The path of a blob's resumable partial file.
     pub(super) fn path_of_unfinished(&self, digest: &Digest) -> PathBuf {
         let path = self.path(digest);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         path.with_file_name(format!("{UNFINISHED}{name}"))
     }
 
-    /// Where the bytes of a blob are written by one who ends at once; a new place each time.
+    /// A new, unique temporary path for writing a blob.
     pub(super) fn path_aside(&self, digest: &Digest) -> PathBuf {
         let number = self.writes.fetch_add(1, Ordering::Relaxed);
         self.path(digest).with_file_name(format!("{UNFINISHED}{number}"))
     }
 
-    /// Creates the folder that a blob lies in.
+    /// Creates the folder of a blob.
     pub(super) fn make_folder(&self, digest: &Digest) -> Result<(), BlobError> {
         let path = self.path(digest);
         let folder = folder_of(&path);
@@ -159,7 +160,8 @@ impl Files {
         let path = self.path(digest);
         let opened = File::open(&path).and_then(|file| {
             let opened = file.metadata()?;
-            // Whoever may write beside a linked file must not redirect the link to the node's secrets.
+            // An attacker who can write to the linked file's folder must not be able to redirect
+            // the link to the node's secrets.
             if let Ok(target) = fs::read_link(&path) {
                 let found = fs::symlink_metadata(&target)?;
                 let is_same = (found.dev(), found.ino()) == (opened.dev(), opened.ino());
@@ -189,11 +191,11 @@ impl Files {
         if length != bytes.len() as u64 {
             return Ok(false);
         }
-        // A file that cannot be read back is no blob; the writing that follows replaces it.
+        // An unreadable file counts as absent; the following write replaces it.
         Ok(fs::read(&path).is_ok_and(|stored| stored == bytes))
     }
 
-    /// Writes a blob, whole or not at all.
+    /// Writes a blob atomically.
     pub(super) fn write(
         &self,
         digest: &Digest,
@@ -204,7 +206,7 @@ impl Files {
         if durable { self.sync_folders_of(digest) } else { Ok(()) }
     }
 
-    /// Lets a blob that is on disk survive a loss of power.
+    /// Syncs a stored blob and its folders to disk.
     pub(super) fn make_durable(&self, digest: &Digest) -> Result<(), BlobError> {
         let (plain, recipe) = (self.path(digest), self.path_of_recipe(digest));
         let path = if !plain.exists() && recipe.exists() { recipe } else { plain };
@@ -219,12 +221,12 @@ impl Files {
         remove_if_there(&self.path(digest))
     }
 
-    /// Removes what there is of a blob that is not finished.
+    /// Removes a blob's partial file.
     pub(super) fn remove_unfinished(&self, digest: &Digest) -> Result<bool, BlobError> {
         remove_if_there(&self.path_of_unfinished(digest))
     }
 
-    /// The blobs of which something is left that can be gone on with.
+    /// The digests that have a resumable partial file.
     pub(super) fn unfinished(&self) -> Result<Vec<Digest>, BlobError> {
         let mut left = Vec::new();
         self.visit(|folder, name, _| {
@@ -238,7 +240,7 @@ impl Files {
         Ok(left)
     }
 
-    /// All blobs, and the bytes of their own files.
+    /// All blobs, each with the size of its own file.
     pub(super) fn list(&self) -> Result<BTreeMap<Digest, u64>, BlobError> {
         let mut blobs = BTreeMap::new();
         self.visit(|folder, name, path| {
@@ -250,9 +252,9 @@ impl Files {
                 return Ok(());
             };
             match fs::metadata(path) {
-                // Another thread may remove it while we look.
+                // Another thread may remove it during the scan.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                // A link to a disk that has failed is no reason to list nothing.
+                // A link to a failed disk must not fail the whole listing.
                 found if path.is_symlink() => blobs.extend(found.ok().map(|_| (digest, 0))),
                 found => {
                     let found = found.map_err(|error| BlobError::from_io(path, error))?;
@@ -264,7 +266,7 @@ impl Files {
         Ok(blobs)
     }
 
-    /// Visits every file of every folder: the folder's name, its own name, its path.
+    /// Calls `visitor` with the folder name, file name and path of every file.
     fn visit(
         &self,
         mut visitor: impl FnMut(&OsString, &OsString, &Path) -> Result<(), BlobError>,
@@ -281,7 +283,7 @@ impl Files {
         Ok(())
     }
 
-    /// Syncs the folder that names the blob, and the root if it may not yet name the folder.
+    /// Syncs the blob's folder, and also the root unless the folder's entry is known to be durable.
     pub(super) fn sync_folders_of(&self, digest: &Digest) -> Result<(), BlobError> {
         let path = self.path(digest);
         let folder = folder_of(&path);
@@ -299,7 +301,7 @@ fn folder_of(path: &Path) -> &Path {
     path.parent().expect("a blob lies in a folder of the store")
 }
 
-/// A file that is not there is a blob that is not here.
+/// Maps `NotFound` to `Missing`, and classifies other I/O errors.
 fn missing_or_io(digest: &Digest, path: &Path, error: io::Error) -> BlobError {
     match error.kind() {
         ErrorKind::NotFound => BlobError::Missing { digest: *digest },

@@ -1,8 +1,8 @@
-//! The blobs of one node: partitions and checkpoints under the digest of their bytes.
-//! Owns a folder; never knows what a blob means, nor where else it lies.
+//! One node's content-addressed blob store: partitions and checkpoints, keyed by their digest. It
+//! owns a folder, and knows neither what a blob means nor which other nodes have it.
 //!
-//! A blob is written aside and renamed, so under a digest there is a whole blob or none. All
-//! calls read or write files: from a task, call them where blocking is allowed.
+//! Writes are atomic: a blob is written to a temporary file and renamed, so it is either complete
+//! or absent. All calls do file I/O; from async code, call them where blocking is allowed.
 //!
 //! A blob is a file, a recipe of shared chunks (large checkpoints), or a link to a user's shard.
 //! [`exchange`] transfers blobs between nodes.
@@ -35,8 +35,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use wallaby_core::ids::{Digest, Stamp};
 
-/// Memory for blobs on their way unless it is said otherwise: enough for eight in large parts each
-/// way.
+/// The default memory for blob transfers: enough for eight in each direction with full-size parts.
 const BUFFER_BYTES: usize = 32 << 20;
 
 /// A content-addressed store in one folder, for one process at a time; share it by `Arc`.
@@ -44,17 +43,17 @@ const BUFFER_BYTES: usize = 32 << 20;
 pub struct BlobStore {
     files: Files,
     chunks: Arc<Chunks>,
-    /// Keeps what has come of blobs that arrive as chunks.
+    /// Pins the chunks received so far of each incoming chunked blob.
     incoming: Mutex<BTreeMap<Digest, Pins>>,
-    /// What is being written so that it can be gone on with.
+    /// The blobs that have an active resumable writer.
     under_way: Mutex<BTreeSet<Digest>>,
-    /// Held by whoever removes a blob, so that none is removed that has just come anew.
+    /// Locked during removal, so that a blob that has just been stored again is not removed.
     stamps: Mutex<Stamps>,
     buffers: Arc<Buffers>,
 }
 
 impl BlobStore {
-    /// Opens the store in `folder`, or creates it. What a crash left half-written is removed.
+    /// Opens or creates the store in `folder`, and removes partial files left by a crash.
     ///
     /// # Errors
     /// `Full` or `Storage` if the folder cannot be created, read or cleaned.
@@ -72,7 +71,7 @@ impl BlobStore {
         Ok(store)
     }
 
-    /// The store in `folder` for reading, while another process may have it open.
+    /// Opens the store in `folder` for reading only; another process may own it.
     pub fn look(folder: &Path) -> Self {
         Self::new(Files::at(folder), Chunks::new(folder, false))
     }
@@ -88,33 +87,33 @@ impl BlobStore {
         Self::look(folder).contains(digest)
     }
 
-    /// The same store, with so many bytes of memory for all blobs that come to it bit by bit, or go.
+    /// Sets the memory, in bytes, that all incoming and outgoing transfers share.
     pub fn with_buffers(self, bytes: u64) -> Self {
         let buffers = Arc::new(Buffers::new(usize::try_from(bytes).unwrap_or(usize::MAX)));
         Self { buffers, ..self }
     }
 
-    /// The same store, which keeps the unchanged parts of removed checkpoints for later ones.
+    /// Enables caching the shared chunks of removed checkpoints, for reuse by later ones.
     pub fn with_chunk_cache(self) -> Self {
         self.chunks.enable_cache();
         self
     }
 
-    /// Memory for one more blob on its way.
+    /// Takes a share of the transfer memory for one more transfer.
     pub(crate) fn buffer(&self) -> Buffer {
         Buffer::new(&self.buffers)
     }
 
-    /// Stores bytes and returns their digest. A blob that is there already is not written again,
-    /// unless it is damaged. With `durable` it survives a loss of power once this returns, also
-    /// if it was stored without before.
+    /// Stores bytes and returns their digest. An existing blob is rewritten only if it is corrupt.
+    /// With `durable` it is synced to disk before this returns, even if it was stored without
+    /// before.
     ///
     /// # Errors
-    /// `Full` or `Storage`; there is then no blob, or the one that was there before.
+    /// `Full` or `Storage`; the store is then unchanged for this digest.
     pub fn put(&self, bytes: impl AsRef<[u8]>, durable: bool) -> Result<Digest, BlobError> {
         let bytes = bytes.as_ref();
         let digest = Digest::of(bytes);
-        // Before it is there: from now on no earlier order removes it.
+        // Stamp before writing, so that an earlier removal command cannot delete the new blob.
         self.stamps().renew(digest);
         if !self.files.holds(&digest, bytes)? {
             let written = self.files.write(&digest, bytes, durable);
@@ -129,10 +128,10 @@ impl BlobStore {
         Ok(digest)
     }
 
-    /// Stores a file as it is, without holding it in memory; it survives a loss of power.
+    /// Copies a file into the store durably, without loading it into memory.
     ///
     /// # Errors
-    /// `Damaged` if its bytes have another digest, `Full` or `Storage`.
+    /// `Mismatch` if its bytes have another digest, `Full` or `Storage`.
     pub fn put_file(self: &Arc<Self>, path: &Path, digest: Digest) -> Result<(), BlobError> {
         let read = |source| BlobError::Storage { path: path.to_owned(), source };
         let mut file = File::open(path).map_err(read)?;
@@ -145,8 +144,8 @@ impl BlobStore {
         }
     }
 
-    /// Makes a file elsewhere a blob without copying it. The store never changes or removes that file,
-    /// and a reader must expect that another process has.
+    /// Adds an external file as a blob by symbolic link. The store never modifies or removes that
+    /// file, but readers must expect that another process may.
     ///
     /// # Errors
     /// `Full` or `Storage`.
@@ -167,7 +166,7 @@ impl BlobStore {
         std::fs::read_link(self.path(digest)).ok()
     }
 
-    /// The bytes of a blob, verified.
+    /// Reads and verifies a blob.
     ///
     /// # Errors
     /// `Missing` if it is not here, `Damaged` if its bytes have another digest, `Storage`.
@@ -176,7 +175,7 @@ impl BlobStore {
         self.copy_to(digest, &mut bytes, self.folder()).map(|_| bytes)
     }
 
-    /// Whether a blob is here with the bytes that it should have; holds only a part in memory.
+    /// Whether a blob is present and matches its digest. Streams it in bounded memory.
     ///
     /// # Errors
     /// `Storage`.
@@ -207,7 +206,7 @@ impl BlobStore {
         }
     }
 
-    /// Lets a blob that is here survive a loss of power. Does not verify it.
+    /// Syncs a stored blob to disk. Does not verify it.
     ///
     /// # Errors
     /// `Missing` if it is not here, `Storage`.
@@ -218,17 +217,17 @@ impl BlobStore {
         self.files.make_durable(digest)
     }
 
-    /// Begins to write a blob whose bytes come bit by bit, or goes on with what an earlier begin
-    /// since the opening left: then [`Unfinished::length`] is not 0. One at a time for a digest.
+    /// Starts a resumable streaming write, or resumes one that was dropped since the store was
+    /// opened; then [`Unfinished::length`] is not 0. Only one can be active per digest.
     ///
     /// # Errors
-    /// `Busy` if somebody is at it, `Full` or `Storage`.
+    /// `Busy` if another writer is active, `Full` or `Storage`.
     pub fn begin(self: &Arc<Self>, digest: Digest) -> Result<Unfinished, BlobError> {
         Unfinished::resume(Arc::clone(self), digest)
     }
 
-    /// As [`BlobStore::begin`], but always anew, several at once if need be, and nothing stays of
-    /// one that does not come to its end.
+    /// Starts a streaming write from scratch. Unlike with [`BlobStore::begin`], several can be
+    /// active per digest, and an incomplete one leaves nothing behind.
     ///
     /// # Errors
     /// `Full` or `Storage`.
@@ -236,8 +235,8 @@ impl BlobStore {
         Unfinished::aside(Arc::clone(self), digest)
     }
 
-    /// Removes a blob, and what there is of it if it is unfinished and nobody is at it; returns
-    /// whether it was here.
+    /// Removes a blob, and its partial file unless a writer is active. Returns whether the blob was
+    /// present.
     ///
     /// # Errors
     /// `Storage` if it is here and cannot be removed.
@@ -245,7 +244,7 @@ impl BlobStore {
         self.remove_locked(&mut self.stamps(), digest)
     }
 
-    /// As [`BlobStore::remove`], unless the blob has come anew since it had this stamp.
+    /// Like [`BlobStore::remove`], but keeps the blob if its stamp is newer than `stamp`.
     ///
     /// # Errors
     /// As [`BlobStore::remove`].
@@ -268,19 +267,20 @@ impl BlobStore {
         Ok(removed)
     }
 
-    /// When a blob came; `None` if not since the store was opened, or if it is not here any more.
+    /// When a blob was last stored; `None` if not since the store was opened, or if it has been
+    /// removed.
     pub fn stamp(&self, digest: &Digest) -> Option<Stamp> {
         self.stamps().get(digest)
     }
 
-    /// Gives a blob that is here a new stamp, as if it had just come; `None` if it is not here.
+    /// Gives a stored blob a new stamp, as if it had just been stored; `None` if it is absent.
     pub fn renew(&self, digest: &Digest) -> Option<Stamp> {
         let mut stamps = self.stamps();
         self.contains(digest).then(|| stamps.renew(*digest))
     }
 
-    /// Removes what is left of blobs that nobody is at, for a disk that is full; returns whether
-    /// there was any.
+    /// Frees space on a full disk by removing abandoned partial blobs and cached chunks. Returns
+    /// whether there were any.
     fn clear_unfinished(&self) -> Result<bool, BlobError> {
         let mut removed = !std::mem::take(&mut *self.incoming()).is_empty();
         removed |= self.chunks.clear_cache();
@@ -295,7 +295,7 @@ impl BlobStore {
         Ok(!under_way.contains(digest) && self.files.remove_unfinished(digest)?)
     }
 
-    /// The file of a blob, for those who only read it and may find that it is gone.
+    /// The path of a blob's file. Callers must only read it, and it may be removed at any time.
     pub fn path(&self, digest: &Digest) -> PathBuf {
         self.files.path(digest)
     }
@@ -303,12 +303,12 @@ impl BlobStore {
     /// A temporary folder on the store's disk. If the process dies, the next opening removes it.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub fn scratch(&self) -> std::io::Result<tempfile::TempDir> {
         tempfile::TempDir::with_prefix_in(files::UNFINISHED, self.folder())
     }
 
-    /// Where the store is.
+    /// The store's root folder.
     pub fn folder(&self) -> &Path {
         self.files.folder()
     }
@@ -326,7 +326,7 @@ impl BlobStore {
         Ok(self.files.list()?.into_keys().collect())
     }
 
-    /// Bytes that all blobs take on disk, not counting what the file system adds.
+    /// The bytes that all blobs take on disk, excluding file system overhead.
     ///
     /// # Errors
     /// `Storage` if the folder cannot be read.
@@ -334,7 +334,7 @@ impl BlobStore {
         Ok(self.files.list()?.into_values().sum::<u64>() + self.chunks.bytes_used())
     }
 
-    /// Bytes free where the store lies; all there could be if the system does not tell.
+    /// The free bytes on the store's file system, or `u64::MAX` if unknown.
     pub fn room(&self) -> u64 {
         self.files.room()
     }

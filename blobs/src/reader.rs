@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Take};
 pub struct BlobReader {
     current: Option<Take<File>>,
     pins: Option<Pins>,
-    /// The next chunk to open, and how much of it to skip.
+    /// The index of the next chunk to open, and the offset in it.
     next: (usize, u64),
 }
 

@@ -1,11 +1,11 @@
-//! The list of chunks that a large checkpoint is made of, as it is stored and sent.
+//! A recipe: the list of chunks of a large checkpoint, as it is stored and sent.
 
 use std::fmt::Write;
 use wallaby_core::ids::Digest;
 
 const HEADER: &str = "wallaby chunks 1";
 
-/// No chunk is larger.
+/// The maximum size of a chunk.
 pub(super) const CHUNK_BYTES_MAX: usize = 8 << 20;
 
 /// A piece of a blob.

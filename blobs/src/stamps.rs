@@ -1,10 +1,10 @@
-//! When each blob came, in the order of this process: so that an order to remove one spares it if
-//! it has come anew since.
+//! Per-process sequence numbers for stored blobs, so that a stale removal command spares a blob
+//! that has been stored again since.
 
 use std::collections::BTreeMap;
 use wallaby_core::ids::{Digest, Stamp};
 
-/// The stamps of the blobs that have come since the store was opened.
+/// The stamps of the blobs stored since the store was opened.
 #[derive(Debug, Default)]
 pub(super) struct Stamps {
     newest: u64,
@@ -12,14 +12,14 @@ pub(super) struct Stamps {
 }
 
 impl Stamps {
-    /// A blob comes, or is wanted anew.
+    /// Gives a blob the next stamp, when it is stored or needed again.
     pub(super) fn renew(&mut self, digest: Digest) -> Stamp {
         self.newest += 1;
         self.of.insert(digest, Stamp(self.newest));
         Stamp(self.newest)
     }
 
-    /// `None` for what has not come since the opening, or was removed.
+    /// `None` if the blob has not been stored since the store was opened, or was removed.
     pub(super) fn get(&self, digest: &Digest) -> Option<Stamp> {
         self.of.get(digest).copied()
     }

@@ -56,7 +56,7 @@ impl BlobStore {
         self.keep_recipe(digest, &Recipe(pins.chunks.clone()), durable).map(|()| digest)
     }
 
-    /// [`BlobStore::put_state`], of a checkpoint that is in memory.
+    /// Like [`BlobStore::put_state`], for a checkpoint in memory.
     pub fn put_whole_state(&self, state: &[u8], durable: bool) -> Result<Digest, BlobError> {
         match state.len() as u64 {
             ..CHUNKED_BYTES_MIN => self.put(state, durable),
@@ -64,10 +64,10 @@ impl BlobStore {
         }
     }
 
-    /// Opens a blob at the offset `from`; also returns its whole length.
+    /// Opens a blob at the offset `from`. Also returns its total length.
     ///
     /// # Errors
-    /// `Missing`, `Damaged` if its recipe is, `Storage`.
+    /// `Missing`, `Damaged` if its recipe is corrupt, or `Storage`.
     pub fn reader(&self, digest: &Digest, from: u64) -> Result<(BlobReader, u64), BlobError> {
         match self.files.open_read(digest) {
             Err(BlobError::Missing { .. }) => {}
@@ -80,7 +80,7 @@ impl BlobStore {
                 ));
             }
         }
-        // Nobody removes it before its chunks are pinned.
+        // Hold the lock, so that the blob is not removed before its chunks are pinned.
         let _stamps = self.stamps();
         let recipe = self.recipe(digest)?;
         let length = recipe.bytes();
@@ -90,7 +90,7 @@ impl BlobStore {
     /// Writes a blob to `target`, which is the file at `path`, and verifies it. Returns its length.
     ///
     /// # Errors
-    /// `Missing` or `Damaged`; `Full` or `Storage`, also of the target.
+    /// `Missing` or `Damaged`; `Full` or `Storage`, for the store or the target.
     pub fn copy_to(
         &self,
         digest: &Digest,
@@ -140,13 +140,13 @@ impl BlobStore {
                 self.chunks.add_recipe(&recipe.0);
                 self.chunks.release(&before.0);
             }
-            // A copy that came as one file may be corrupt, and would be read first.
+            // Remove any single-file copy: it would be read first, and may be corrupt.
             self.files.remove(&digest)?;
         }
         if durable { self.make_durable(&digest) } else { Ok(()) }
     }
 
-    /// Starts or resumes receiving a blob as chunks: those that are not here, with their offsets.
+    /// Starts or resumes receiving a chunked blob. Returns the missing chunks with their offsets.
     pub(crate) fn begin_chunks(&self, digest: Digest, recipe: &Recipe) -> Vec<(u64, Chunk)> {
         let pins = Pins::new(&self.chunks, recipe.0.clone());
         self.incoming().insert(digest, pins);
@@ -155,7 +155,7 @@ impl BlobStore {
         recipe.placed().filter(is_new).collect()
     }
 
-    /// Stores a chunk of such a blob.
+    /// Verifies and stores one received chunk.
     pub(crate) fn put_chunk(&self, expected: Digest, data: &[u8]) -> Result<(), BlobError> {
         match Digest::of(data) {
             found if found == expected => self.chunks.write(&expected, data),
@@ -163,8 +163,8 @@ impl BlobStore {
         }
     }
 
-    /// Verifies such a blob and gives it its name. `Damaged` if chunks that were here before were
-    /// corrupt, which are gone now; `Mismatch` if the recipe is wrong.
+    /// Verifies a received chunked blob and commits it. Returns `Damaged` if existing chunks were
+    /// corrupt, and removes them; returns `Mismatch` if the recipe is wrong.
     pub(crate) fn finish_chunks(
         &self,
         digest: Digest,

@@ -7,7 +7,7 @@ fn noise(seed: &str, bytes: usize) -> Vec<u8> {
     data
 }
 
-/// A header of its own length, a shared backbone and a head.
+/// A checkpoint with a variable-length header, a shared backbone and its own head.
 fn state(step: usize) -> Vec<u8> {
     [vec![b' '; 100 + step], noise("backbone", 40 << 20), noise(&step.to_string(), 1000)].concat()
 }

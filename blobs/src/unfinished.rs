@@ -1,5 +1,5 @@
-//! A blob on its way in: its bytes are written aside and hashed as they come, and get their name
-//! only if they are right. Owns its file until then; never knows where the bytes come from.
+//! A streaming blob writer. Bytes go to a partial file and are hashed as they arrive; the file is
+//! renamed only if the digest matches. It does not know where the bytes come from.
 
 use super::BlobStore;
 use super::error::BlobError;
@@ -11,41 +11,41 @@ use wallaby_core::ids::Digest;
 use wallaby_util::atomic_file::{self, Durability};
 use wallaby_util::private;
 
-/// How much of a file is read at once to hash it.
+/// The buffer size for hashing an existing partial file.
 const READ_BYTES: usize = 1 << 20;
 
-/// A blob that is being written. What is dropped before its end stays for [`BlobStore::begin`] to
-/// go on with if it was begun there, until the store is opened the next time; what was begun by
-/// [`BlobStore::begin_aside`] is removed. All calls write or read files.
+/// A blob that is being written. If a writer from [`BlobStore::begin`] is dropped early, its bytes
+/// are kept for resuming until the store is next opened. Those of one from
+/// [`BlobStore::begin_aside`] are removed. All calls do file I/O.
 #[derive(Debug)]
 pub struct Unfinished {
     store: Arc<BlobStore>,
     digest: Digest,
     path: PathBuf,
-    /// `None` once nothing more can be done with it.
+    /// `None` after the write has finished or failed.
     file: Option<File>,
     hasher: Box<blake3::Hasher>,
     length: u64,
-    /// Whether it is the one that others may not begin too.
+    /// Whether this is the digest's only resumable writer.
     exclusive: bool,
-    /// Whether what there is outlives a drop.
+    /// Whether the partial file survives a drop.
     kept: bool,
 }
 
 impl Unfinished {
-    /// Goes on with what is left of this digest, or begins anew.
+    /// Resumes this digest's partial file, or starts a new one.
     pub(super) fn resume(store: Arc<BlobStore>, digest: Digest) -> Result<Self, BlobError> {
         if !store.under_way().insert(digest) {
             return Err(BlobError::Busy { digest });
         }
         let path = store.files.path_of_unfinished(&digest);
-        // From here on the drop gives the digest free again.
+        // From here on, dropping the writer releases the digest.
         let mut unfinished = Self::new(store, digest, path, true);
         unfinished.open()?;
         Ok(unfinished)
     }
 
-    /// Begins anew, beside whatever else is written under this digest.
+    /// Starts a new temporary file, independent of other writers of this digest.
     pub(super) fn aside(store: Arc<BlobStore>, digest: Digest) -> Result<Self, BlobError> {
         let path = store.files.path_aside(&digest);
         let mut unfinished = Self::new(store, digest, path, false);
@@ -70,7 +70,7 @@ impl Unfinished {
         opened.map_err(|error| self.give_up(error))
     }
 
-    /// Hashes what the file holds already; the file is then at its end.
+    /// Hashes the file's existing contents, leaving the cursor at its end.
     fn take_in(&mut self, file: &File) -> io::Result<()> {
         let mut buffer = Vec::new();
         loop {
@@ -88,12 +88,12 @@ impl Unfinished {
         self.length += bytes.len() as u64;
     }
 
-    /// The blob that this is to become.
+    /// The expected digest.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// Bytes that are there so far.
+    /// The number of bytes written so far.
     pub fn length(&self) -> u64 {
         self.length
     }
@@ -101,7 +101,7 @@ impl Unfinished {
     /// Appends bytes.
     ///
     /// # Errors
-    /// `Full` or `Storage`; what there was is then removed, and every further call fails.
+    /// `Full` or `Storage`; the partial file is then removed, and every further call fails.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), BlobError> {
         let written = self.open_file().and_then(|mut file| file.write_all(bytes));
         written.map_err(|error| self.give_up(error))?;
@@ -109,7 +109,7 @@ impl Unfinished {
         Ok(())
     }
 
-    /// Forgets all bytes that are there so far.
+    /// Discards the bytes written so far and starts again.
     ///
     /// # Errors
     /// As [`Unfinished::write`].
@@ -124,11 +124,12 @@ impl Unfinished {
         Ok(())
     }
 
-    /// Gives the bytes their name if they are those of the blob, and returns how many they are.
-    /// With `durable` the blob survives a loss of power once this returns.
+    /// Verifies the digest, commits the blob, and returns its length. With `durable` it is synced
+    /// to disk before this returns.
     ///
     /// # Errors
-    /// `Mismatch` if the bytes have another digest, `Full` or `Storage`; nothing stays of them.
+    /// `Mismatch` if the bytes have another digest, `Full` or `Storage`; the partial file is
+    /// removed.
     pub fn finish(mut self, durable: bool) -> Result<u64, BlobError> {
         let (expected, bytes) = (self.digest, self.length);
         let found = Digest(*self.hasher.finalize().as_bytes());
@@ -140,7 +141,7 @@ impl Unfinished {
             Ok(file) if durable => file.sync_all(),
             opened => opened.map(drop),
         };
-        // Before it is there: from now on no earlier order removes it.
+        // Stamp before renaming, so that an earlier removal command cannot delete the new blob.
         self.store.stamps().renew(expected);
         let path = self.store.files.path(&expected);
         let named =
@@ -153,7 +154,7 @@ impl Unfinished {
         Ok(bytes)
     }
 
-    /// Removes what is there so far.
+    /// Removes the partial file.
     pub fn discard(mut self) {
         self.kept = false;
     }
@@ -162,14 +163,15 @@ impl Unfinished {
         self.file.as_ref().ok_or_else(|| io::Error::other("the write was aborted after an error"))
     }
 
-    /// Removes the file and says why.
+    /// Removes the partial file and classifies the error.
     fn give_up(&mut self, error: io::Error) -> BlobError {
         if self.file.take().is_some() {
             remove(&self.path);
         }
         let error = BlobError::from_io(&self.store.files.path(&self.digest), error);
         if matches!(error, BlobError::Full { .. }) {
-            // The next try finds the room that others left half-filled; this error is told first.
+            // Free other partial blobs for the next attempt. Ignore failures: the original error
+            // matters more.
             let _ = self.store.clear_unfinished();
         }
         error
@@ -188,7 +190,7 @@ impl Drop for Unfinished {
     }
 }
 
-/// Removes a file that nobody needs; one that stays is removed at the next opening of the store.
+/// Removes a partial file. If that fails, it is removed when the store is next opened.
 fn remove(path: &Path) {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => {

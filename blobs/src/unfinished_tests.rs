@@ -1,4 +1,4 @@
-//! Claims about blobs that come bit by bit.
+//! Tests of streaming blob writes.
 
 use super::*;
 use std::fs;

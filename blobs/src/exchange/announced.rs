@@ -1,25 +1,25 @@
-//! What the head of an answer says about the bytes to come. Pure.
+//! Parses and validates the length and range headers of a blob response. Does no I/O.
 
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderName};
 use http::{HeaderMap, StatusCode};
 
-/// The largest blob that is moved, in bytes.
+/// The largest blob that can be transferred, in bytes.
 pub(super) const BLOB_BYTES_MAX: u64 = 1 << 40;
 
-/// The bytes that follow the head of an answer.
+/// The body that a response's headers announce.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Announced {
-    /// So many, from the place that was asked for on.
+    /// This many bytes, from the requested offset.
     Rest(u64),
-    /// So many, from the start of the blob on.
+    /// This many bytes, from the start of the blob: the server ignored the range.
     All(u64),
 }
 
 impl Announced {
-    /// Reads the head of the answer to the question for the bytes from the place `from` on.
+    /// Reads the headers of the response to a request for the bytes from offset `from`.
     ///
     /// # Errors
-    /// Why the bytes that follow are not wanted.
+    /// Why the response is unusable.
     pub(super) fn read(status: StatusCode, headers: &HeaderMap, from: u64) -> Result<Self, String> {
         if status == StatusCode::PARTIAL_CONTENT {
             return part(headers, from);
@@ -49,7 +49,7 @@ fn part(headers: &HeaderMap, from: u64) -> Result<Announced, String> {
     }
 }
 
-/// First byte, last byte and length of a header like `bytes 5-9/10`.
+/// Parses the first byte, last byte and length from a header like `bytes 5-9/10`.
 fn parse_range(range: &str) -> Option<(u64, u64, u64)> {
     let (part, length) = range.strip_prefix("bytes ")?.split_once('/')?;
     let (first, last) = part.split_once('-')?;

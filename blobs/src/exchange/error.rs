@@ -1,45 +1,38 @@
-//! Why a blob could not be moved, in words that name the blob and every node that was asked.
+//! Errors of blob transfers. Their messages name the blob and every source that was tried.
 
 use crate::BlobError;
 use std::sync::Arc;
 use thiserror::Error;
 use wallaby_core::ids::Digest;
 
-/// Why a blob did not come or go.
+/// A failed blob transfer.
 #[derive(Debug, Clone, Error)]
 #[non_exhaustive]
 pub enum FetchError {
-    /// None of the sources gave it; what came is kept and gone on with the next time.
+    /// No source delivered the blob. The bytes received so far are kept for the next attempt.
     #[error("blob {digest} cannot be fetched: {}", together(said))]
     Sources {
-        /// The blob.
         digest: Digest,
-        /// What each source said last, in the order in which they were asked.
+        /// Each source's last failure, in the order in which they were tried.
         said: Vec<Said>,
     },
-    /// It cannot be read or kept on this node.
+    /// The local store cannot read or write the blob.
     #[error("blob {digest} cannot be transferred: {source}")]
     Store {
-        /// The blob.
         digest: Digest,
-        /// What the store says.
         #[source]
         source: Arc<BlobError>,
     },
-    /// The transfer ended without an end, as this process is stopping.
+    /// The transfer was aborted because this process is shutting down.
     #[error("the transfer of blob {digest} was aborted")]
-    BrokenOff {
-        /// The blob.
-        digest: Digest,
-    },
+    BrokenOff { digest: Digest },
 }
 
-/// What one source of a blob said.
+/// Why one source did not deliver a blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Said {
-    /// Its address.
+    /// The source's address.
     pub source: String,
-    /// Why it did not give the blob.
     pub why: String,
 }
 
@@ -49,7 +42,8 @@ impl FetchError {
         matches!(self, Self::Store { source, .. } if matches!(**source, BlobError::Full { .. }))
     }
 
-    /// Whether every one of these sources was asked, or none of them could have helped.
+    /// Whether this error also applies to a fetch from `sources`: all of them were tried, or the
+    /// cause is local.
     pub(super) fn speaks_for(&self, sources: &[String]) -> bool {
         match self {
             Self::Sources { said, .. } => {

@@ -1,4 +1,4 @@
-//! Claims about blobs between nodes, over real sockets and mutual TLS.
+//! Tests of blob transfers between nodes, over real sockets and mutual TLS.
 
 use super::test_node::*;
 use super::*;
@@ -89,7 +89,7 @@ async fn what_a_failed_fetch_left_is_used_by_the_next_one() {
     assert_eq!(taker.blobs.get(&digest).unwrap(), blob);
 }
 
-/// A source that gives bytes which are not those of the blob, as often as it is asked.
+/// A source that always serves wrong bytes. Also returns its request counter.
 fn liar(cluster: &Cluster, lie: Vec<u8>) -> (wallaby_links::port::Port, String, Arc<AtomicUsize>) {
     let asked = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&asked);

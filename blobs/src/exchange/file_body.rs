@@ -1,5 +1,5 @@
-//! The bytes of a blob on their way out, as the body of a request or an answer. Reads one part
-//! ahead where blocking is allowed, so at most two parts are in memory, whatever the blob's size.
+//! Streams an outgoing blob as an HTTP body. It reads one part ahead on a blocking thread, so at
+//! most two parts are in memory, whatever the blob's size.
 
 use crate::Buffer;
 use bytes::Bytes;
@@ -10,23 +10,24 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::task::JoinHandle;
 
-/// How much is read at once, if there is memory for it.
+/// The size of one read, if the memory budget allows.
 pub(super) const PART_BYTES: usize = 512 << 10;
 
 type Source = Box<dyn Read + Send>;
 
-/// The next bytes of a blob.
+/// An HTTP body that streams a blob.
 pub(super) struct FileBody {
-    /// The part that is being read, and the file after it; `None` at the end and after an error.
+    /// The pending read, which returns the source and the part; `None` at the end and after an
+    /// error.
     reading: Option<JoinHandle<io::Result<(Source, Bytes)>>>,
-    /// Bytes that are not handed out yet.
+    /// The bytes not yet yielded.
     left: u64,
-    /// The memory for its parts; without it they are as large as they can be.
+    /// This transfer's memory share; without one, parts have the maximum size.
     buffer: Option<Buffer>,
 }
 
 impl FileBody {
-    /// The next `left` bytes of `source`. From within a runtime only.
+    /// Streams the next `left` bytes of `source`. Must be called inside a Tokio runtime.
     pub(super) fn new(
         source: impl Read + Send + 'static,
         left: u64,
@@ -39,7 +40,7 @@ impl FileBody {
         body
     }
 
-    /// How many bytes are to be read next.
+    /// The size of the next read.
     fn next_part(&self) -> u64 {
         let most = self.buffer.as_ref().map_or(PART_BYTES, |buffer| buffer.part_bytes(PART_BYTES));
         self.left.min(most as u64)
@@ -83,7 +84,7 @@ pub fn file_body(file: File, length: u64) -> impl Body<Data = Bytes, Error = io:
     FileBody::new(file, length, None)
 }
 
-/// Reads the next `wanted` bytes.
+/// Reads exactly `wanted` bytes on a blocking thread.
 fn read(mut file: Source, wanted: u64) -> JoinHandle<io::Result<(Source, Bytes)>> {
     tokio::task::spawn_blocking(move || {
         let mut part = Vec::with_capacity(wanted as usize);

@@ -1,23 +1,22 @@
-//! How many transfers there may be at once: in all, and with one peer. Those that are too many
-//! wait for their turn, in the order in which they came.
+//! Concurrency limits for transfers, in total and per peer. Excess transfers wait in FIFO order.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Transfers at once of this process.
+/// Concurrent transfers per process.
 const TRANSFERS_MAX: usize = 8;
-/// Transfers at once with one peer.
+/// Concurrent transfers per peer.
 const TRANSFERS_PER_PEER_MAX: usize = 3;
 
-/// The turns of all transfers of one process.
+/// The transfer semaphores of one process.
 #[derive(Debug)]
 pub(super) struct Limits {
     all: Arc<Semaphore>,
     by_peer: Mutex<BTreeMap<String, Arc<Semaphore>>>,
 }
 
-/// The right to move a blob, until it is dropped.
+/// Permission to run one transfer, released on drop.
 #[derive(Debug)]
 pub(super) struct Turn {
     _of_all: Option<OwnedSemaphorePermit>,
@@ -25,14 +24,14 @@ pub(super) struct Turn {
 }
 
 impl Limits {
-    /// Nothing is moved yet.
     pub(super) fn new() -> Self {
         Self { all: Arc::new(Semaphore::new(TRANSFERS_MAX)), by_peer: Mutex::default() }
     }
 
-    /// Waits for a turn with a peer. Who waits for a busy peer keeps nobody else from theirs.
+    /// Waits for a permit. Takes the peer's permit first, so that waiting for a busy peer blocks no
+    /// other peer.
     pub(super) async fn turn(&self, peer: &str) -> Turn {
-        // Neither is ever closed, so there always is a permit.
+        // Neither semaphore is ever closed, so acquiring cannot fail.
         let with_peer = self.of_peer(peer).acquire_owned().await.ok();
         let of_all = Arc::clone(&self.all).acquire_owned().await.ok();
         Turn { _of_all: of_all, _with_peer: with_peer }
@@ -44,7 +43,7 @@ impl Limits {
         if let Some(semaphore) = by_peer.get(peer) {
             return Arc::clone(semaphore);
         }
-        // Whoever has a permit or waits for one holds the semaphore too.
+        // Drop unused semaphores: every permit holder and waiter holds a reference.
         by_peer.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
         let semaphore = Arc::new(Semaphore::new(TRANSFERS_PER_PEER_MAX));
         by_peer.insert(peer.to_owned(), Arc::clone(&semaphore));
@@ -59,7 +58,7 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Poll, Waker};
 
-    /// The turn, if it is there without waiting.
+    /// A permit, if one is available without waiting.
     fn at_once(limits: &Limits, peer: &str) -> Option<Turn> {
         match pin!(limits.turn(peer)).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(turn) => Some(turn),

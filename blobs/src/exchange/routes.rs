@@ -1,5 +1,5 @@
-//! What a node answers about its blobs: `GET`, `HEAD` and `PUT` of `/v1/blobs/{digest}`. Knows
-//! only this node's store. Errors are JSON: `{"error": "…"}`.
+//! A node's blob endpoints: `GET`, `HEAD` and `PUT` of `/v1/blobs/{digest}`. They use only this
+//! node's store. Errors are JSON: `{"error": "…"}`.
 
 use super::announced::BLOB_BYTES_MAX;
 use super::file_body::FileBody;
@@ -22,10 +22,10 @@ use std::time::Duration;
 use tokio::time::timeout;
 use wallaby_core::ids::Digest;
 
-/// How long a peer that gives a blob may send nothing.
+/// How long an uploading peer may be idle.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How much is still listened to after an answer that came before the end of the question, and
-/// for how long: a connection that is closed at once may lose the answer.
+/// How much of a request body is drained after an early response, and for how long. Closing the
+/// connection at once could lose the response.
 const LINGER_BYTES: u64 = 64 << 20;
 const LINGER: Duration = Duration::from_secs(5);
 
@@ -37,7 +37,7 @@ pub fn routes(blobs: Arc<BlobStore>) -> axum::Router {
     axum::Router::new().route("/v1/blobs/{digest}", methods).with_state(blobs)
 }
 
-/// An answer that is not the one hoped for.
+/// An error response.
 pub(super) struct Refusal {
     status: StatusCode,
     error: String,
@@ -87,7 +87,7 @@ fn digest_of(named: Named) -> Result<Digest, Refusal> {
     })
 }
 
-/// The header that tells a blob's [`Stamp`](wallaby_core::ids::Stamp).
+/// The header that carries a blob's [`Stamp`](wallaby_core::ids::Stamp).
 pub const STAMP: HeaderName = HeaderName::from_static("wallaby-stamp");
 
 /// `HEAD`: whether a blob is here, its length and its stamp.
@@ -104,7 +104,7 @@ async fn tell(State(blobs): Blobs, named: Named) -> Result<Response, Refusal> {
 /// response: it is one.
 pub(super) const RECIPE: &str = "wallaby-recipe";
 
-/// With a `Range`: at most so many bytes are wanted.
+/// With a `Range`: the maximum number of bytes to return.
 pub(super) const LIMIT: &str = "wallaby-limit";
 
 /// `GET`: a blob, a part of it, or its recipe.
@@ -138,7 +138,7 @@ async fn send(State(blobs): Blobs, named: Named, headers: HeaderMap) -> Result<R
     })
 }
 
-/// The first byte that a `Range` asks for.
+/// Parses the start offset of a `Range` header of the form `bytes=N-`.
 pub(super) fn start_of(range: &[u8]) -> Result<u64, Refusal> {
     let text = std::str::from_utf8(range).ok();
     let place = text.and_then(|text| text.strip_prefix("bytes=")?.strip_suffix('-'));
@@ -149,7 +149,7 @@ pub(super) fn start_of(range: &[u8]) -> Result<u64, Refusal> {
     })
 }
 
-/// The headers of a blob of which `length` bytes follow.
+/// The response headers for `length` bytes of a blob.
 fn about(digest: &Digest, length: u64) -> [(HeaderName, String); 4] {
     [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -159,7 +159,7 @@ fn about(digest: &Digest, length: u64) -> [(HeaderName, String); 4] {
     ]
 }
 
-/// `PUT`: takes a blob; it is durable when the answer says so.
+/// `PUT`: stores a blob. A successful response means that it is durable.
 async fn receive(
     State(blobs): Blobs,
     named: Named,
@@ -196,8 +196,8 @@ fn length_of(headers: &HeaderMap) -> Result<u64, Refusal> {
     }
 }
 
-/// Whether a blob is here and whole; it is then durable, and no earlier order removes it. A damaged one
-/// is written anew: somebody brings it because nobody can read it.
+/// Whether an intact copy is stored. If so, syncs it and renews its stamp, so that no earlier
+/// removal command deletes it. A corrupt copy is overwritten: the upload is probably its repair.
 async fn is_here(blobs: &Arc<BlobStore>, digest: Digest) -> Result<bool, BlobError> {
     let blobs = Arc::clone(blobs);
     let here = blocking(move || {
@@ -214,7 +214,7 @@ async fn is_here(blobs: &Arc<BlobStore>, digest: Digest) -> Result<bool, BlobErr
     }
 }
 
-/// Writes, verifies and names what comes.
+/// Writes, verifies and commits an uploaded blob.
 async fn take(
     blobs: &Arc<BlobStore>,
     digest: Digest,
@@ -243,7 +243,7 @@ async fn take(
     Ok(())
 }
 
-/// Listens a little longer to a peer that is being answered before it has said everything.
+/// Drains the rest of the request body in the background, after an early response.
 fn linger(mut body: Body) {
     if http_body::Body::is_end_stream(&body) {
         return;

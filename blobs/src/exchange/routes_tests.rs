@@ -1,5 +1,5 @@
-//! Claims about the routes, as bytes on an authenticated connection: also what no client of ours
-//! would say.
+//! Tests of the blob routes with raw HTTP on an authenticated connection, including malformed
+//! requests.
 
 use super::test_node::*;
 use super::*;
@@ -8,13 +8,13 @@ use tokio::net::TcpStream;
 use wallaby_links::tls::Identity;
 use wallaby_util::test_disk::SmallDisk;
 
-/// A connection to a node, and what is said on it.
+/// A raw HTTP client for one node.
 struct Wire<'a> {
     cluster: &'a Cluster,
     node: &'a TestNode,
 }
 
-/// An answer, cut at the blank line.
+/// A response, split into head and body.
 struct Answer {
     status: u16,
     head: String,
@@ -27,7 +27,7 @@ impl Answer {
         fields.filter(|field| field.0.eq_ignore_ascii_case(name)).map(|field| field.1).next()
     }
 
-    /// The sentence of a refusal.
+    /// The message of an error response.
     fn error(&self) -> String {
         let json: serde_json::Value = serde_json::from_slice(&self.body).unwrap();
         json["error"].as_str().unwrap().to_owned()
@@ -35,7 +35,7 @@ impl Answer {
 }
 
 impl Wire<'_> {
-    /// Sends a request line, headers and a body, stops sending, and reads all of the answer.
+    /// Sends a request line, headers and a body, and reads the whole response.
     async fn say(&self, line: &str, headers: &[&str], body: &[u8]) -> Answer {
         let socket = TcpStream::connect(&self.node.address).await.unwrap();
         let tls = self.cluster.identity.http_connector();

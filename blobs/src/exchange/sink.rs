@@ -1,5 +1,5 @@
-//! The bytes of a blob on their way in, from a task: gathered to parts, and hashed and written
-//! where blocking is allowed, while the next part comes. At most two parts are in memory.
+//! An async writer for an incoming blob. It batches bytes into parts, and hashes and writes each on
+//! a blocking thread while the next arrives. At most two parts are in memory.
 
 use crate::{BlobError, BlobStore, Buffer, Unfinished};
 use bytes::Bytes;
@@ -9,10 +9,10 @@ use std::sync::Arc;
 use tokio::task::{JoinError, JoinHandle};
 use wallaby_core::ids::Digest;
 
-/// How much is written at once, if there is memory for it.
+/// The size of one write, if the memory budget allows.
 const PART_BYTES: usize = 1 << 20;
 
-/// Where the bytes of one blob go. After its end and after an error every call fails.
+/// The destination of one blob's bytes. Every call fails after it has finished or failed.
 pub(super) struct Sink {
     state: State,
     part: Vec<Bytes>,
@@ -28,7 +28,7 @@ enum State {
 }
 
 impl Sink {
-    /// Begins a blob as [`BlobStore::begin`] does.
+    /// Starts or resumes a blob, like [`BlobStore::begin`].
     ///
     /// # Errors
     /// As [`BlobStore::begin`].
@@ -37,7 +37,7 @@ impl Sink {
         Ok(Self::new(blocking(move || blobs.begin(digest)).await?, buffer))
     }
 
-    /// Begins a blob as [`BlobStore::begin_aside`] does.
+    /// Starts a blob in a temporary file, like [`BlobStore::begin_aside`].
     ///
     /// # Errors
     /// As [`BlobStore::begin_aside`].
@@ -54,12 +54,12 @@ impl Sink {
         Self { state: State::Idle(unfinished), part: Vec::new(), part_bytes: 0, length, buffer }
     }
 
-    /// Bytes of the blob that are here, written or about to be.
+    /// The bytes received so far, whether written or still buffered.
     pub(super) fn length(&self) -> u64 {
         self.length
     }
 
-    /// Takes bytes; waits only if the disk is slower than they come.
+    /// Appends bytes. Waits only if the disk is slower than the network.
     ///
     /// # Errors
     /// As [`Unfinished::write`], possibly for earlier bytes.
@@ -78,7 +78,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Forgets all bytes.
+    /// Discards all bytes.
     ///
     /// # Errors
     /// As [`Unfinished::restart`].
@@ -91,7 +91,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Ends the blob as [`Unfinished::finish`] does.
+    /// Verifies and commits the blob, like [`Unfinished::finish`].
     ///
     /// # Errors
     /// As [`Unfinished::finish`].
@@ -101,7 +101,7 @@ impl Sink {
         blocking(move || write_all(unfinished, &part)?.finish(durable)).await
     }
 
-    /// Writes what is here and lets the file go, to be gone on with if it was begun for that.
+    /// Flushes and closes the file. A resumable one can be continued later.
     ///
     /// # Errors
     /// As [`Unfinished::write`].
@@ -111,7 +111,7 @@ impl Sink {
         blocking(move || write_all(unfinished, &part).map(drop)).await
     }
 
-    /// The blob when nothing is being written to it.
+    /// Takes the writer, after waiting for any pending write.
     async fn settled(&mut self) -> Result<Unfinished, BlobError> {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Idle(unfinished) => Ok(unfinished),
@@ -126,10 +126,10 @@ fn write_all(mut unfinished: Unfinished, part: &[Bytes]) -> Result<Unfinished, B
     Ok(unfinished)
 }
 
-/// Does what reads or writes files, where that is allowed.
+/// Runs file I/O on a blocking thread.
 ///
 /// # Errors
-/// Those of `work`, and `Storage` if it did not come to its end.
+/// Those of `work`, or `Storage` if it panicked or was cancelled.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BlobError> + Send + 'static,
 ) -> Result<T, BlobError> {

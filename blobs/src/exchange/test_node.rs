@@ -1,5 +1,5 @@
-//! What the tests of exchanges share: nodes with a store and a port on loopback, and sources that
-//! do not do what they should.
+//! Shared fixtures of the exchange tests: nodes with a store and a loopback port, and faulty
+//! sources.
 
 use super::*;
 use axum::Router;
@@ -21,19 +21,19 @@ use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 use wallaby_util::test_disk::SmallDisk;
 
-/// How long a test waits for what must come.
+/// The timeout of test waits.
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
-/// How long a source may be silent where a test has one that is.
+/// The idle timeout in tests with a silent source.
 pub(super) const SHORT_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Bytes of any length that no two numbers share.
+/// Pseudo-random bytes that differ for each `number`.
 pub(super) fn bytes(number: u64, length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length];
     blake3::Hasher::new().update(&number.to_le_bytes()).finalize_xof().fill(&mut bytes);
     bytes
 }
 
-/// The nodes of a cluster that has one secret.
+/// Creates nodes that share one secret.
 pub(super) struct Cluster {
     pub(super) identity: Arc<Identity>,
 }
@@ -81,7 +81,7 @@ impl Cluster {
         Port::bind(anywhere, Arc::clone(&self.identity), router, actors).unwrap()
     }
 
-    /// A source that gives `answer` to every question for a blob, by the place it is asked from.
+    /// A source that answers every blob request by calling `answer` with the requested offset.
     pub(super) fn source<A>(&self, answer: A) -> (Port, String)
     where
         A: Fn(u64) -> http::Response<Body> + Clone + Send + Sync + 'static,
@@ -99,7 +99,7 @@ impl Cluster {
     }
 }
 
-/// A node with an own store.
+/// A node with its own store.
 pub(super) struct TestNode {
     pub(super) address: String,
     pub(super) blobs: Arc<BlobStore>,
@@ -114,7 +114,7 @@ impl TestNode {
         self.blobs.put(bytes, false).unwrap()
     }
 
-    /// Fetches a partition from these sources, within bounds.
+    /// Fetches a blob from these sources, with a timeout.
     pub(super) async fn fetch(
         &self,
         digest: Digest,
@@ -125,7 +125,7 @@ impl TestNode {
         tokio::time::timeout(LIMIT, fetch).await.expect("the fetch ends")
     }
 
-    /// Bytes of blobs that it has answered with.
+    /// The blob bytes that it has served.
     pub(super) fn given(&self) -> u64 {
         self.given.load(Ordering::SeqCst)
     }
@@ -140,7 +140,7 @@ async fn count(State(given): State<Arc<AtomicU64>>, answer: Response) -> Respons
     answer
 }
 
-/// The part of a blob from a place on, as an answer that says it is the whole rest.
+/// A response whose headers announce the rest of a blob of `whole` bytes from offset `from`.
 pub(super) fn answer(whole: usize, from: u64, body: Body) -> http::Response<Body> {
     let rest = whole as u64 - from;
     let answer = http::Response::builder().header("content-length", rest);
@@ -153,7 +153,7 @@ pub(super) fn answer(whole: usize, from: u64, body: Body) -> http::Response<Body
     answer.body(body).unwrap()
 }
 
-/// A body that gives some bytes, and then breaks off or is silent for ever.
+/// A body that yields some bytes, and then fails or stalls forever.
 pub(super) struct Unreliable {
     bytes: Option<Bytes>,
     silent: bool,
@@ -185,13 +185,13 @@ impl http_body::Body for Unreliable {
     }
 }
 
-/// How many files lie below a folder, blobs or not.
+/// The number of files below a folder, whether blobs or not.
 pub(super) fn files_below(folder: &Path) -> usize {
     let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     entries.map(|path| if path.is_dir() { files_below(&path) } else { 1 }).sum()
 }
 
-/// Waits until something is so.
+/// Waits until the condition holds.
 pub(super) async fn until(so: impl Fn() -> bool) {
     let wait = async {
         while !so() {

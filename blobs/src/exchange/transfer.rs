@@ -1,5 +1,5 @@
-//! One blob on its way to this node: asks one source after the other, goes on where the last one
-//! stopped, and finds out who gave wrong bytes. Runs once for all who want the blob.
+//! One incoming blob transfer. It tries the sources in turn, resumes where the last one stopped,
+//! and identifies sources that send wrong bytes. It runs once for all callers that want the blob.
 
 mod chunked;
 
@@ -19,50 +19,51 @@ use tokio::time::timeout;
 use wallaby_core::ids::Digest;
 use wallaby_links::peers::LinkError;
 
-/// How often each source is asked at most, as long as bytes still come.
+/// The maximum number of rounds over the sources, while they keep delivering bytes.
 const ROUNDS_MAX: u32 = 8;
 
-/// What is to be fetched.
+/// A blob to fetch, and its sources.
 pub(super) struct Order {
     pub(super) digest: Digest,
     pub(super) sources: Vec<String>,
     pub(super) durable: bool,
 }
 
-/// Who gave the bytes that are here.
+/// Which sources supplied the bytes received so far.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Givers {
-    /// One source gave them all: the one at this place of the list.
+    /// All came from the source with this index.
     One(usize),
-    /// Several did, or nobody knows.
+    /// Several sources, or unknown.
     Several,
 }
 
-/// How it went with a source.
+/// The result of one request to a source.
 enum Pulled {
-    /// All bytes of the blob are here.
+    /// All bytes have been received.
     All,
-    /// The blob came as chunks, and has its name; so many bytes are new here.
+    /// The blob arrived as chunks and is committed; this many bytes were transferred.
     Chunked(u64),
-    /// It has fewer bytes than we have from elsewhere.
+    /// The source has fewer bytes than have already been received.
     TooMany,
-    /// It does not have the blob, and will not be asked again.
+    /// The source cannot supply the blob, and is not tried again.
     Never(String),
-    /// It stopped, or would not begin.
+    /// The request failed or was interrupted; the source may be retried.
     Stopped(String),
 }
 
 struct Source {
     address: String,
     why: String,
-    /// Whether it may be asked (again).
+    /// Whether it may still be tried.
     trusted: bool,
 }
 
-/// Fetches a blob, unless it is here; returns its length, less the chunks that were here.
+/// Fetches a blob unless it is stored already. Returns its length, minus the chunks that were
+/// already here.
 ///
 /// # Errors
-/// `Sources` if none of them gave it, `Store` if it cannot be kept.
+/// `Sources` if no source delivered it, `Store` if it cannot be stored.
 pub(super) async fn run(exchange: &Inner, order: &Order) -> Result<u64, FetchError> {
     let store = |error| FetchError::store(order.digest, error);
     let (blobs, digest) = (Arc::clone(&exchange.blobs), order.digest);
@@ -95,7 +96,7 @@ pub(super) async fn run(exchange: &Inner, order: &Order) -> Result<u64, FetchErr
     Err(transfer.failure())
 }
 
-/// What a visit of a source brought.
+/// The result of one attempt with a source.
 enum Visited {
     Done(u64),
     Gained,
@@ -106,10 +107,10 @@ struct Transfer<'a> {
     exchange: &'a Inner,
     order: &'a Order,
     sources: Vec<Source>,
-    /// Whether there are others to ask who may be faster.
+    /// Whether to use the short timeout, because untried sources remain.
     hurries: bool,
     givers: Givers,
-    /// Bytes that came, also those that were forgotten again.
+    /// The bytes received, including discarded ones.
     taken: u64,
 }
 
@@ -125,13 +126,14 @@ impl<'a> Transfer<'a> {
         Self { exchange, order, sources, hurries: false, givers: Givers::Several, taken: 0 }
     }
 
-    /// How long the source that is asked now may send nothing.
+    /// How long the current source may be idle.
     fn patience(&self) -> Duration {
         let patience = self.exchange.patience;
         if self.hurries { patience / HURRY } else { patience }
     }
 
-    /// Takes what a source has. The file is open only meanwhile: many may wait for their turn.
+    /// Makes one attempt with a source. The file is open only meanwhile, because many transfers may
+    /// be waiting for a permit.
     async fn visit(&mut self, place: usize) -> Result<Visited, BlobError> {
         let before = self.taken;
         let mut sink = self.begin().await?;
@@ -154,8 +156,8 @@ impl<'a> Transfer<'a> {
         Sink::begin(&self.exchange.blobs, self.order.digest).await
     }
 
-    /// Asks a source for the rest, and for everything if the bytes of several sources do not make
-    /// the blob. Ends with its length once it has its name, or with what stopped the source.
+    /// Requests the remaining bytes from a source, and the whole blob if bytes from several sources
+    /// fail verification. Returns the length of the committed blob, or why the source failed.
     async fn pull_all(
         &mut self,
         sink: &mut Sink,
@@ -194,7 +196,7 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    /// Asks a source for the bytes that are not here, and takes them.
+    /// Requests and receives the missing bytes from a source.
     async fn pull(&mut self, sink: &mut Sink, place: usize) -> Result<Pulled, BlobError> {
         let from = sink.length();
         let address = &self.sources[place].address;
@@ -216,7 +218,7 @@ impl<'a> Transfer<'a> {
         match Announced::read(answer.status(), answer.headers(), from) {
             Ok(Announced::Rest(bytes)) => self.take(sink, answer.into_body(), bytes).await,
             Ok(Announced::All(bytes)) => {
-                // It does not know how to go on in the middle.
+                // The source ignored the range, so start from the beginning.
                 sink.restart().await?;
                 self.givers = Givers::One(place);
                 self.take(sink, answer.into_body(), bytes).await
@@ -225,7 +227,7 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    /// Takes `bytes` bytes, as long as they keep coming.
+    /// Receives `bytes` bytes into the sink, unless the source stops or times out.
     async fn take(
         &mut self,
         sink: &mut Sink,
@@ -256,7 +258,8 @@ impl<'a> Transfer<'a> {
         Ok(Pulled::All)
     }
 
-    /// What the sources said; the bytes that are here stay for the next time.
+    /// The error with each source's failure. The bytes received so far are kept for the next
+    /// attempt.
     fn failure(self) -> FetchError {
         let said = self.sources.into_iter();
         let said = said.map(|Source { address, why, .. }| Said { source: address, why }).collect();
@@ -272,7 +275,7 @@ fn refused(error: &LinkError) -> Pulled {
     }
 }
 
-/// What went wrong with a peer, without its address.
+/// Describes a link error without the peer's address.
 pub(super) fn why(error: &LinkError) -> String {
     error.to_string().replacen(error.address(), "it", 1)
 }

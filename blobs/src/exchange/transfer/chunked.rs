@@ -16,7 +16,7 @@ use tokio::time::timeout;
 /// Enough for the largest blob.
 const RECIPE_BYTES_MAX: usize = 96 << 20;
 
-/// Adds frames to `buffer` until it has `bytes`, or the body ends.
+/// Appends frames to `buffer` until it has `bytes` bytes, or the body ends.
 async fn fill(
     buffer: &mut BytesMut,
     body: &mut Incoming,
@@ -35,7 +35,7 @@ async fn fill(
 }
 
 impl Transfer<'_> {
-    /// `body` is the blob's recipe.
+    /// Fetches the missing chunks of the recipe in `body`, and commits the blob.
     pub(super) async fn take_chunks(
         &mut self,
         place: usize,
@@ -71,7 +71,7 @@ impl Transfer<'_> {
         }
     }
 
-    /// Fetches consecutive chunks in one request; `None` if all came.
+    /// Fetches consecutive chunks in one request. Returns `None` if all arrived.
     async fn take_run(
         &mut self,
         place: usize,
