@@ -1,4 +1,4 @@
-//! What a single cell stands for, and the settings that decide it. Knows no rows and infers nothing.
+//! The parsed value of a single cell, and the settings that control parsing. Does no inference.
 
 mod clock;
 pub(crate) mod date;
@@ -26,19 +26,20 @@ pub(crate) const MISSING: [&str; 17] = [
 /// The one date format that is also a number.
 pub(crate) const DOTTED_MONTH: &str = "%m.%Y";
 
-/// How a file writes its cells.
+/// The file-wide conventions for missing values, numbers and dates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notation {
     /// Missing-value markers, besides the empty cell.
     pub missing: Vec<String>,
     /// The decimal mark of ambiguous numbers such as `1.234`.
     pub decimal: char,
-    /// The stated and the inferred `strftime` formats, besides ISO 8601.
+    /// The `strftime` formats besides ISO 8601, both configured and inferred.
     pub dates: Vec<String>,
-    /// The stated formats alone, which override inference.
+    /// The configured formats alone, which override inference.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stated_dates: Vec<String>,
-    /// The delimiter of the training file, if its numbers showed their decimal mark; not a comma beside points.
+    /// The delimiter of the training file, if its numbers revealed their decimal mark. `None` for
+    /// the usual case of commas with decimal points.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delimiter: Option<char>,
     /// Whether every cell is a plain decimal number: leading zeros are allowed, missing values are not.
@@ -59,7 +60,7 @@ impl Default for Notation {
     }
 }
 
-/// How one column writes its cells, beyond the file's [`Notation`].
+/// Per-column parsing settings, in addition to the file's [`Notation`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Spelling {
@@ -72,7 +73,7 @@ pub struct Spelling {
     /// Categories are compared as text: `3.1` is not `3.10`.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) verbatim: bool,
-    /// Numbers stay numbers even if they fit a stated date format such as `%Y%m`.
+    /// Numbers stay numbers even if they match a configured date format such as `%Y%m`.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) numeric: bool,
     /// `10.2024` is a month.
@@ -89,7 +90,7 @@ impl Spelling {
     }
 }
 
-/// What a cell stands for.
+/// The parsed value of a cell.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Cell {
     Missing,
@@ -103,7 +104,7 @@ pub(crate) enum Cell {
     Text,
 }
 
-/// From this size on, an `f64` does not hold every integer.
+/// From this magnitude on, an `f64` cannot represent every integer.
 pub(crate) const EXACT: f64 = (1u64 << 53) as f64;
 
 pub(crate) fn is_exact(number: i128) -> bool {

@@ -1,22 +1,21 @@
-//! A column as people point at it: by name or by number.
+//! A reference to a column, by name or by index.
 
 use crate::cell::normalised;
 use crate::error::DataError;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A column by its name or its number.
+/// A column's name or index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum ColumnRef {
     /// Counted from 0, or from the end if negative: -1 is the last column.
     Number(i64),
-    /// As in the header.
     Name(String),
 }
 
 impl ColumnRef {
-    /// The place of the column among `names`.
+    /// The index of the column in `names`.
     ///
     /// # Errors
     /// [`DataError::NoColumn`], with the columns that `path` has.
@@ -66,7 +65,7 @@ impl fmt::Display for ColumnRef {
     }
 }
 
-/// The names in one line: all of a few, the ends of many.
+/// Joins the names with commas. A long list is cut to its first names and its last.
 pub(crate) fn listed(names: &[&str]) -> String {
     const SHOWN: usize = 20;
     if names.len() <= SHOWN {

@@ -1,4 +1,4 @@
-//! Everything that can be wrong with data files as such, said so that their owner can mend them.
+//! Errors in data files, worded so that the user can fix them.
 //! Lines are counted from 1 as in an editor, columns from 0 as in [`crate::ColumnRef`].
 
 use crate::examples::Examples;
@@ -7,13 +7,13 @@ use crate::source::format::Format;
 use std::io;
 use thiserror::Error;
 
-/// Why files are not a table. `path` is always as people gave it.
+/// Why files cannot be read as a table. `path` is always the path as the user gave it.
 #[derive(Debug, Error)]
 pub enum DataError {
     /// Cells that cannot be used.
     #[error(transparent)]
     Mistakes(#[from] Mistakes),
-    /// What a key of the study says does not go with the data.
+    /// A setting of the study does not fit the data.
     #[error("{problem}")]
     Key {
         /// The key in `[data]`.
@@ -21,122 +21,74 @@ pub enum DataError {
         /// What is wrong, and what was expected.
         problem: String,
     },
-    /// Several keys of the study do not go with the data.
+    /// Several settings of the study do not fit the data.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Keys(Vec<DataError>),
-    /// Not one column helps to predict the target.
+    /// There is no usable feature column.
     #[error("there is no usable feature column ({0})")]
     NothingToLearnFrom(String),
-    /// Somebody writes to a file while it is read.
+    /// A file was modified while it was read.
     #[error(
         "{path}: the data changed while it was read, expected files that are not being modified"
     )]
-    Changed {
-        /// The path as given.
-        path: String,
-    },
-    /// A part of the data cannot be written.
+    Changed { path: String },
+    /// A partition cannot be written.
     #[error("{path}: cannot be written: {source}")]
-    Write {
-        /// The part's file.
-        path: String,
-        /// What the operating system says.
-        source: io::Error,
-    },
-    /// Rows without some of the columns that a model learnt from.
+    Write { path: String, source: io::Error },
+    /// The rows lack some of the model's feature columns.
     #[error("{path}: no column {names}, expected every feature column of the model{hint}")]
     MissingColumns {
-        /// The path as given.
         path: String,
-        /// Their names.
         names: String,
-        /// How the format writes a missing cell, or nothing.
+        /// How the format writes a missing cell; may be empty.
         hint: &'static str,
     },
-    /// Fewer rows than one example has steps.
+    /// A time series is shorter than one window.
     #[error(
         "{path}: {rows} rows, expected at least {expected} steps of a series with their targets"
     )]
-    TooFewRows {
-        /// The path as given.
-        path: String,
-        /// How many there are.
-        rows: usize,
-        /// How many there should be.
-        expected: usize,
-    },
-    /// A row to predict for that the model answers with no number.
+    TooFewRows { path: String, rows: usize, expected: usize },
+    /// The model's prediction for a row is not finite.
     #[error(
         "{place}: the model has no finite prediction for this row; its {column} is far outside the training range"
     )]
     NoAnswer {
-        /// Where the row stands.
+        /// The location of the row.
         place: String,
-        /// The column that is furthest from what the model knows.
+        /// The column that is furthest outside the training range.
         column: String,
     },
-    /// Nothing at that path.
+    /// The path does not exist.
     #[error("{path}: no such file or folder")]
-    Missing {
-        /// The path as given.
-        path: String,
-    },
+    Missing { path: String },
     /// A folder, a pipe or a device.
     #[error("{path}: is {kind}, expected a data file")]
-    NotAFile {
-        /// The path as given.
-        path: String,
-        /// What it is instead.
-        kind: &'static str,
-    },
-    /// The operating system refuses to open the file.
+    NotAFile { path: String, kind: &'static str },
+    /// Permission to open the file was denied.
     #[error("{path}: permission denied, expected a readable file")]
-    Denied {
-        /// The path as given.
-        path: String,
-    },
-    /// Any other failure of the disk.
+    Denied { path: String },
+    /// Any other I/O error.
     #[error("{path}: cannot be read: {source}")]
-    Read {
-        /// The path as given.
-        path: String,
-        /// What the operating system or the decoder says.
-        source: io::Error,
-    },
-    /// A packed file that cannot be unpacked.
+    Read { path: String, source: io::Error },
+    /// A compressed file or archive is corrupt.
     #[error("{path}: corrupt {packing} ({source}), expected an intact file")]
     Packed {
-        /// The path as given.
         path: String,
-        /// How it is packed.
+        /// The compression or archive format.
         packing: &'static str,
-        /// What the operating system or the decoder says.
         source: io::Error,
     },
-    /// A file that breaks off or contradicts itself.
+    /// A file is truncated or corrupt.
     #[error("{path}: corrupt {format} ({reason}), expected an intact file")]
-    Damaged {
-        /// The path as given.
-        path: String,
-        /// What it should be.
-        format: Format,
-        /// What its reader says.
-        reason: String,
-    },
-    /// Rows that are no JSON objects.
+    Damaged { path: String, format: Format, reason: String },
+    /// Some rows are not JSON objects.
     #[error("{path}: no JSON object in {rows}, expected one for each row, such as {{\"age\": 31}}")]
-    NotJson {
-        /// The path as given.
-        path: String,
-        /// Where they are.
-        rows: Examples,
-    },
-    /// A file in the web that cannot be had.
+    NotJson { path: String, rows: Examples },
+    /// A URL cannot be downloaded.
     #[error("{address}: cannot be downloaded ({reason}), expected the URL of a data file")]
     Download {
-        /// The address, without passwords and keys.
+        /// The URL, without credentials.
         address: String,
-        /// What is wrong.
         reason: String,
     },
     /// Images that cannot be decoded.
@@ -144,39 +96,23 @@ pub enum DataError {
     NoImages {
         /// The folder or the table, as given.
         path: String,
-        /// Which they are, each with the reason.
+        /// The failing images, each with the reason.
         images: Examples,
     },
-    /// A pattern or a folder without any data.
+    /// A glob pattern or a folder has no data files.
     #[error("{path}: {found}, expected {expected}")]
-    NoFiles {
-        /// The path as given.
-        path: String,
-        /// What is there.
-        found: String,
-        /// What should be there.
-        expected: &'static str,
-    },
-    /// Files that are not rows of one table.
+    NoFiles { path: String, found: String, expected: &'static str },
+    /// The files of one table have different columns.
     #[error("{path}: {difference} {other}, expected files with the same columns")]
     Different {
-        /// The path as given.
         path: String,
-        /// How it differs.
         difference: String,
         /// The file that it is compared with.
         other: String,
     },
-    /// A format that is not read here.
+    /// An unsupported file format.
     #[error("{path}: is {kind}, expected {expected}")]
-    Foreign {
-        /// The path as given.
-        path: String,
-        /// What it is instead.
-        kind: &'static str,
-        /// What should be there.
-        expected: &'static str,
-    },
+    Foreign { path: String, kind: &'static str, expected: &'static str },
     /// Bytes that are not text in the file's encoding.
     #[error(
         "{path}:{line}: not {encoding}, expected text in one encoding; correct the line, or name the \
@@ -185,19 +121,15 @@ pub enum DataError {
     Encoding {
         /// The encoding that was tried.
         encoding: &'static str,
-        /// The path as given.
         path: String,
-        /// The line.
         line: u64,
     },
-    /// A line that no table has.
+    /// A line exceeds the length limit.
     #[error("{path}:{line}: the line is longer than {limit} bytes, expected a line for each row")]
     LongLine {
-        /// The path as given.
         path: String,
-        /// The line.
         line: u64,
-        /// The most accepted.
+        /// In bytes.
         limit: usize,
     },
     /// A quote that is never closed.
@@ -206,85 +138,52 @@ pub enum DataError {
          expected one at the end of the cell; if quotes are part of the values, set \
          data.quoting = false (predict: --quoting false)"
     )]
-    OpenQuote {
-        /// The path as given.
-        path: String,
-        /// The line.
-        line: u64,
-    },
-    /// A delimiter that cannot part cells.
+    OpenQuote { path: String, line: u64 },
+    /// A character that cannot serve as a delimiter.
     #[error("delimiter = {delimiter:?}: expected one ASCII character, no quote and no line break")]
-    Delimiter {
-        /// The delimiter as given.
-        delimiter: char,
-    },
+    Delimiter { delimiter: char },
     /// No row at all, or a header and no row.
     #[error("{path}: {found}, expected {expected}")]
-    NoRows {
-        /// The path as given.
-        path: String,
-        /// What is there.
-        found: &'static str,
-        /// What should be there.
-        expected: &'static str,
-    },
-    /// More columns than a model could take.
+    NoRows { path: String, found: &'static str, expected: &'static str },
+    /// The table exceeds the column limit.
     #[error("{path}: {columns} columns, expected at most {limit}")]
-    TooManyColumns {
-        /// The path as given.
-        path: String,
-        /// How many there are.
-        columns: usize,
-        /// The most accepted.
-        limit: usize,
-    },
+    TooManyColumns { path: String, columns: usize, limit: usize },
     /// There is no column of that name or number.
     #[error("{path}: no column {column}, expected {expected}")]
-    NoColumn {
-        /// The path as given.
-        path: String,
-        /// The column as given.
-        column: String,
-        /// What should be there.
-        expected: String,
-    },
-    /// Columns that nothing tells apart, as a row has them that is no header.
+    NoColumn { path: String, column: String, expected: String },
+    /// Two columns have the same name, often because the first line is not a header.
     #[error(
         "{path}: columns {first} and {second} are both named {name:?}, expected unique column \
          names; if the first line is a data row, set header = false"
     )]
     TwoColumns {
-        /// The path as given.
         path: String,
-        /// The name.
         name: String,
-        /// The first column of that name.
+        /// The index of the first column of that name.
         first: usize,
-        /// The second.
+        /// The index of the second.
         second: usize,
     },
     /// Rows with too few or too many cells.
     #[error("{path}: expected {expected} cells in each row, as in the first, but {rows}{hint}")]
     Ragged {
-        /// The path as given.
         path: String,
-        /// What should be there.
         expected: usize,
-        /// The rows that have not.
+        /// The rows with a different number of cells.
         rows: Examples,
-        /// A guess at why, or nothing.
+        /// A likely cause; may be empty.
         hint: &'static str,
     },
 }
 
 impl DataError {
-    /// What is wrong with keys of the study: of each the key and the problem.
+    /// Combines `(key, problem)` pairs into one error.
     pub(crate) fn several(wrong: Vec<(&'static str, String)>) -> Self {
         let one = |(key, problem)| DataError::Key { key, problem };
         DataError::Keys(wrong.into_iter().map(one).collect())
     }
 
-    /// Each of several errors.
+    /// Splits [`DataError::Keys`] into its errors. Any other error is returned alone.
     pub fn each(self) -> Vec<Self> {
         match self {
             DataError::Keys(all) => all,

@@ -1,21 +1,20 @@
-//! Mistakes of one kind in one file: all are counted, a few are shown.
+//! Collects errors of one kind in one file: counts all of them and keeps the first few.
 
 use std::fmt;
 
-/// How many mistakes are shown.
+/// How many occurrences are shown.
 const SHOWN: usize = 3;
 
-/// How often a mistake was made, and where first.
+/// How often an error occurred, and its first occurrences.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Examples {
-    /// All of them.
     pub count: u64,
-    /// The first ones, in words.
+    /// Descriptions of the first occurrences.
     pub first: Vec<String>,
 }
 
 impl Examples {
-    /// Counts one more.
+    /// Counts an occurrence. `example` is only called if it will be shown.
     pub(crate) fn add(&mut self, example: impl FnOnce() -> String) {
         if self.first.len() < SHOWN {
             self.first.push(example());

@@ -1,9 +1,8 @@
-//! Reads data files and cuts them into partitions. Knows formats, never models or machines.
+//! Reads data files and splits them into partitions. Knows formats, never models or machines.
 //!
-//! The way of the data: a [`Source`] is found, which gives rows of any format as columns in chunks.
-//! A first pass looks at all rows, a second one learns from the training rows what becomes of each
-//! column (a [`Transform`]), and the third writes [`Partition`]s. Together the first two make a
-//! [`DataPlan`].
+//! A [`Source`] is resolved to files, whose readers yield rows of any format as columnar chunks.
+//! The first pass scans all rows, the second fits a [`Transform`] on the training rows, and the
+//! third writes [`Partition`]s. The first two passes make a [`DataPlan`].
 
 mod cell;
 mod column_ref;
@@ -57,6 +56,6 @@ pub use transform::scaling;
 pub use transform::target_scaling;
 pub use transform::target_scaling::TargetScaling;
 pub use unlabelled::{Stated, Unlabelled};
-// Released here.
+// Re-exported because an earlier release had them here.
 #[doc(hidden)]
 pub use wallaby_http::{ask, send};

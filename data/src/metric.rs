@@ -1,30 +1,30 @@
-//! The metrics that models are validated by. What each of them is; how they are computed is the
-//! trainers' affair.
+//! The names and descriptions of the validation metrics. The `train` crate computes them.
 
 use crate::problem::{Problem, Task};
 use std::ops::RangeInclusive;
 
-/// A number that tells how good a model is.
+/// A validation metric.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Metric {
     /// Its name in study files and tables.
     pub name: &'static str,
-    /// Whether more of it is better.
+    /// Whether it is maximised.
     pub more_is_better: bool,
-    /// What it is, in a sentence.
+    /// A one-line description.
     pub about: &'static str,
     of: Kind,
 }
 
-/// Which problems have a metric.
+/// The problems that a metric applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
-    /// Classifications with so many classes.
+    /// Classification with a class count in this range.
     Classes(RangeInclusive<usize>),
     Values,
 }
 
-/// Curves over more classes than these would take longer than a small model trains.
+/// With more classes, ROC and precision-recall curves would take longer than training a small
+/// model.
 const CURVES_MAX: usize = 20;
 
 const ANY: RangeInclusive<usize> = 0..=usize::MAX;
@@ -38,7 +38,7 @@ const fn error(name: &'static str, about: &'static str) -> Metric {
     Metric { name, more_is_better: false, about, of: Kind::Values }
 }
 
-/// All metrics, those of a task ordered by name.
+/// All metrics, sorted by name within each task.
 pub const METRICS: [Metric; 14] = [
     good("accuracy", ANY, "fraction of rows classified correctly"),
     good("auc", CURVES, "area under the ROC curve; one-vs-rest macro average if multiclass"),
@@ -96,7 +96,7 @@ impl Problem {
     }
 }
 
-/// Whether more of the metric is better.
+/// Whether the named metric is maximised. False for an unknown name.
 pub fn more_is_better(metric: &str) -> bool {
     METRICS.iter().any(|known| known.name == metric && known.more_is_better)
 }

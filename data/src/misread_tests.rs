@@ -1,4 +1,5 @@
-//! A file gives the result of its clean twin, or a message that names the cause.
+//! Messy files must give the same result as their clean equivalent, or a message that names the
+//! cause.
 
 use crate::testing::{Folder, png};
 use crate::{

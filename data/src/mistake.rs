@@ -1,18 +1,18 @@
-//! What is wrong with the meaning of cells: all of it at once, each with examples and with what
-//! would help.
+//! Diagnostics about cells that cannot be used. All are reported together, each with examples and
+//! advice.
 
 use crate::cell::shortened;
 use crate::inference::seen::{EXAMPLES, Example};
 use std::fmt;
 
-/// Cells of one column that cannot be used.
+/// A problem with the cells of one column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mistake {
-    /// What is wrong, in a sentence without its end.
+    /// One sentence, without a full stop.
     pub problem: String,
-    /// Some of the cells, with their places.
+    /// Some of the cells, with their locations.
     pub examples: Vec<String>,
-    /// What would help.
+    /// How to fix it; may be empty.
     pub advice: String,
 }
 
@@ -26,7 +26,7 @@ impl Mistake {
     }
 }
 
-/// All mistakes of a data set.
+/// All diagnostics of a data set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mistakes(pub Vec<Mistake>);
 
@@ -53,7 +53,7 @@ pub fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(count), if count == 1 { one } else { many })
 }
 
-/// A number with a comma between thousands.
+/// Formats a number with commas between thousands.
 pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();

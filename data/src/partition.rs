@@ -1,5 +1,5 @@
-//! A partition: a fixed part of the rows, as dense tensors in memory. Never knows what they mean.
-//! Its bytes, under whose digest it is stored, are described in `partition_file`.
+//! A partition: a fixed shard of the rows, as dense tensors in memory. Its file format is described
+//! in `partition_file`.
 
 pub(crate) mod cut;
 pub(crate) mod folds;
@@ -11,44 +11,43 @@ pub(crate) mod shuffle;
 pub(crate) mod split;
 pub(crate) mod stored_partition;
 
-/// How much a model is given for each step.
+/// The number of input values of each type in one step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Width {
-    /// How many numbers.
+    /// Numeric features.
     pub numbers: usize,
-    /// How many categories.
+    /// Categorical features.
     pub categories: usize,
-    /// How many bytes of an image.
+    /// Image bytes.
     pub pixels: usize,
 }
 
-/// Examples ready for training: one tensor for each kind of input, step after step, and a target for
-/// each example.
+/// Examples ready for training: one row-major tensor for each input type, and a target for each
+/// example.
 ///
 /// In a table every row is a step and an example. In a series an example is a window of several
 /// steps; windows may share steps.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Partition {
-    /// What each step has.
     pub width: Width,
     /// Steps of an example; 1 for a table.
     pub steps: usize,
     /// The first step of each example; empty for a table, where example `i` is step `i`.
     pub starts: Vec<i32>,
-    /// The numbers of each step.
+    /// The numeric features, `[steps, width.numbers]`.
     pub numbers: Vec<f32>,
-    /// The categories of each step, each counted from 0.
+    /// The category indices, `[steps, width.categories]`.
     pub categories: Vec<i32>,
-    /// The image of each step.
+    /// The image bytes, `[steps, width.pixels]`.
     pub pixels: Vec<u8>,
     /// The target of each example.
     pub target: Target,
 }
 
-/// What is to be predicted.
+/// The target of each example.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Target {
-    /// Class numbers, from 0.
+    /// Class indices, from 0.
     Classes(Vec<i32>),
     /// Real values (regression).
     Values(Vec<f32>),
@@ -79,7 +78,7 @@ impl Target {
 }
 
 impl Partition {
-    /// A partition of a table that has only numbers, `width` in each row.
+    /// A table partition with only numeric features, `width` in each row.
     pub fn of_numbers(width: usize, numbers: Vec<f32>, target: Target) -> Self {
         Self {
             width: Width { numbers: width, ..Width::default() },
@@ -102,22 +101,22 @@ impl Partition {
         self.starts.get(row).map_or(row, |start| *start as usize)
     }
 
-    /// How many values there are of each kind of input.
+    /// The lengths of the numeric, categorical and image tensors.
     fn counts(&self) -> [usize; 3] {
         [self.numbers.len(), self.categories.len(), self.pixels.len()]
     }
 
-    /// How many steps there are, if there are as many of each kind of input.
+    /// The total number of steps; `None` if the tensors disagree.
     pub(crate) fn length(&self) -> Option<usize> {
         length(self.width, self.counts())
     }
 
-    /// Whether every example has all of its steps.
+    /// Whether the tensor shapes agree and every window is in bounds.
     pub fn is_whole(&self) -> bool {
         is_whole(self, self.counts())
     }
 
-    /// Bytes that it takes in memory.
+    /// Its size in memory, in bytes.
     pub fn memory_bytes(&self) -> usize {
         let target = 4 * self.target.len();
         size_of::<Self>()
@@ -127,15 +126,15 @@ impl Partition {
     }
 }
 
-/// How many steps there are, if there are as many of each kind of input.
+/// The total number of steps; `None` if the tensors disagree.
 fn length(width: Width, counts: [usize; 3]) -> Option<usize> {
     let all = counts.into_iter().zip([width.numbers, width.categories, width.pixels]);
     let length = all.clone().map(|(found, width)| found / width.max(1)).max()?;
     all.into_iter().all(|(found, width)| found == length * width).then_some(length)
 }
 
-/// Whether every example has all of its steps, if there are so many values of each kind of input,
-/// wherever they lie.
+/// As [`Partition::is_whole`], with the tensor lengths given by `counts`, since the tensors may be
+/// on disk.
 pub(crate) fn is_whole(partition: &Partition, counts: [usize; 3]) -> bool {
     let Some(length) = length(partition.width, counts) else { return false };
     let (steps, starts) = (partition.steps, &partition.starts);
@@ -147,7 +146,7 @@ pub(crate) fn is_whole(partition: &Partition, counts: [usize; 3]) -> bool {
 }
 
 impl Width {
-    /// Whether a model is given nothing.
+    /// Whether there are no inputs at all.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -1,5 +1,5 @@
-//! What was understood of a data set, and what becomes of it. Made by two passes over the rows; the
-//! third one writes the partitions.
+//! The plan for a data set: its inferred schema, split and fitted transform. Two passes over the
+//! rows make it, and a third writes the partitions.
 
 use crate::cell::{Parser, as_iso_day, shortened};
 use crate::error::DataError;
@@ -22,42 +22,41 @@ use crate::transform::{Becomes, Column, Transform};
 use crate::unlabelled::text_of;
 use std::path::Path;
 
-/// A data set that was understood.
+/// An analysed data set, ready to be partitioned.
 pub struct DataPlan {
     look: Look,
     split: Split,
     classes: Option<Vec<u32>>,
-    /// What the data asks of a model.
+    /// The inputs and the task.
     pub problem: Problem,
-    /// What becomes of each row.
+    /// The fitted preprocessing.
     pub transform: Transform,
-    /// Why it is this task.
+    /// The reason that this task was chosen.
     pub why: String,
-    /// Where the rows are, and how they are written.
+    /// A description of the files and their format.
     pub source: String,
-    /// What the owner of the data may not expect, a sentence each.
+    /// Warnings, one sentence each.
     pub remarks: Vec<String>,
 }
 
-/// A column in the words of a table.
+/// A description of a column, for display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnSummary {
-    /// Its name.
     pub name: String,
-    /// What it holds.
+    /// A description of its values.
     pub holds: String,
-    /// How many cells are missing.
+    /// The number of missing cells.
     pub missing: u64,
-    /// What becomes of it.
+    /// A description of how it is encoded.
     pub becomes: String,
 }
 
 impl DataSpec {
-    /// Reads the data twice: to see what it is, and to learn from the training rows what becomes of
-    /// each column. `tell` hears how far each pass over the rows is, also those that follow.
+    /// Reads the data twice: to infer the schema, and to fit the transform on the training rows.
+    /// `tell` receives the progress of each pass, including later ones.
     ///
     /// # Errors
-    /// All mistakes in cells at once, or the first thing that makes the data unreadable.
+    /// All diagnostics about cells together, or the first error that makes the data unreadable.
     pub fn plan(&self, tell: Tell) -> Result<DataPlan, DataError> {
         self.check_shares()?;
         let mut look = look(self, tell)?;
@@ -158,7 +157,7 @@ fn decided_before(
     Ok(Decided { kinds: Vec::new(), task, remarks: Vec::new() })
 }
 
-/// Makes one of two classes the last.
+/// Makes `positive` the last of two classes.
 pub(crate) fn put_last(
     positive: &str,
     labels: &mut [String],
@@ -185,7 +184,7 @@ pub(crate) fn put_last(
 }
 
 impl DataSpec {
-    /// Some rows must be left to learn from.
+    /// Checks that the holdout fractions leave some training rows.
     pub(crate) fn check_shares(&self) -> Result<(), DataError> {
         match (&self.validation, &self.test) {
             (HeldBack::Share(validation), HeldBack::Share(test))
@@ -203,8 +202,8 @@ impl DataSpec {
 }
 
 impl DataPlan {
-    /// Number of rows: to train on in all partitions, to validate on, and to test on. Cross-validated
-    /// rows count as the first.
+    /// The number of training, validation and test rows. Cross-validated rows count as training
+    /// rows.
     pub fn rows(&self) -> [usize; 3] {
         [self.split.sizes.iter().sum(), self.split.validation, self.split.test]
     }
@@ -214,7 +213,7 @@ impl DataPlan {
         if self.problem.folds.is_some() { 1 } else { self.split.sizes.len() }
     }
 
-    /// The first rows as they are in the file, at most so many.
+    /// Up to `most` of the first rows, as they are in the file.
     ///
     /// # Errors
     /// The data cannot be read again.
@@ -282,13 +281,13 @@ impl DataPlan {
     }
 }
 
-/// A number that is no longer than others.
+/// Formats a number, in scientific notation if it is very large or small.
 fn shown(number: f64) -> String {
     let is_short = number == 0.0 || (1e-7..1e21).contains(&number.abs());
     if is_short { number.to_string() } else { format!("{number:e}") }
 }
 
-/// What the cells of a column look like.
+/// Describes the values of a column.
 fn holds(seen: &crate::inference::seen::Seen, parser: &Parser) -> String {
     use crate::rows::Form;
     let range = || match seen.is_whole {
@@ -313,7 +312,7 @@ fn holds(seen: &crate::inference::seen::Seen, parser: &Parser) -> String {
     }
 }
 
-/// The range of a date column, and the format that was read.
+/// Describes the range of a date column, and its format.
 fn dates(seen: &crate::inference::seen::Seen, parser: &Parser) -> String {
     let unit = parser.spelling.time_unit;
     let [low, high] =
@@ -326,7 +325,7 @@ fn dates(seen: &crate::inference::seen::Seen, parser: &Parser) -> String {
     format!("dates from {from} to {to}{}", format.map(|it| format!(" ({it})")).unwrap_or_default())
 }
 
-/// What becomes of a column, in a few words.
+/// Describes how a column is encoded.
 fn becomes(becomes: &Becomes) -> String {
     let with_gaps = |text: String, gaps: bool| match gaps {
         true => format!("{text}, with a missing indicator"),

@@ -1,4 +1,4 @@
-//! From files as people have them to partitions: what is understood, and what models are given.
+//! Tests from realistic files to partitions: what is inferred, and what models receive.
 
 use super::*;
 use crate::column_ref::ColumnRef;
@@ -8,7 +8,7 @@ use crate::spec::{HeldBack, KindName, ScalingKind};
 use std::sync::Arc;
 use tempfile::TempDir;
 
-/// Rows of `line`, which is told their number, under a head.
+/// A header followed by `line(row)` for each row.
 pub(super) fn table(head: &str, rows: usize, line: impl Fn(usize) -> String) -> String {
     let lines = (0..rows).map(|row| line(row) + "\n");
     format!("{head}\n{}", lines.collect::<String>())
@@ -209,7 +209,7 @@ fn the_end_of_each_series_is_held_back() {
         spec.group = Some(ColumnRef::Name("shop".to_owned()));
         (spec.window, spec.horizon) = (3, 1);
     });
-    // Three of each shop's 20 days have no three days before the one before.
+    // The first three of each shop's 20 days have no full window before them.
     let plan = plan.unwrap();
     assert_eq!(plan.rows(), [3 * 14, 3 * 3, 0]);
     let late = (0..60).filter(|row| plan.split.parts[*row] == crate::partition::split::VALIDATION);

@@ -1,4 +1,4 @@
-//! Files that are easily misread: what is understood of them, or what is said.
+//! Tests of files that are easily misread: they are parsed correctly, or reported.
 
 use super::tests::{becomes, plan_of, table};
 use super::*;
@@ -9,7 +9,7 @@ use crate::spec::KindName;
 use crate::unlabelled::Unlabelled;
 use std::path::Path;
 
-/// What a plan makes of the rows in a file of their own.
+/// Writes `text` to a file and reads it as rows to predict.
 fn read(plan: &DataPlan, folder: &Path, name: &str, text: &str) -> Result<Unlabelled, DataError> {
     let path = folder.join(name);
     std::fs::write(&path, text).unwrap();

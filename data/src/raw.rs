@@ -1,4 +1,4 @@
-//! Tables that reach a class as they are: split and partitioned, but neither scaled nor encoded.
+//! Raw tables for users' model classes: split and partitioned, but neither scaled nor encoded.
 //!
 //! A partition is JSON lines: its [`Schema`], then one list per row, which holds the target's class
 //! index or value, and then the cells.
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::io::{self, BufRead};
 
-/// What a study says about a raw table, besides its [`DataSpec`].
+/// A study's settings for a raw table, besides its [`DataSpec`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RawSpec {
     /// Any number of target columns.
@@ -38,7 +38,7 @@ pub enum Kind {
     Integer,
     /// Numbers; missing ones are NaN.
     Float,
-    /// None missing.
+    /// Booleans, none missing.
     Boolean,
     /// Strings.
     Text,
@@ -50,12 +50,10 @@ pub enum Kind {
     Object,
 }
 
-/// A column.
+/// A column of a raw table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
-    /// As in the file.
     pub name: String,
-    /// Its type.
     pub kind: Kind,
     /// Whether it is a feature, rather than a target, the weight or the split.
     pub is_input: bool,
@@ -68,7 +66,7 @@ pub struct Schema {
     pub columns: Vec<Column>,
     /// The names of the targets.
     pub targets: Vec<String>,
-    /// The name of the sample weights.
+    /// The name of the sample weight column.
     pub weight: Option<String>,
 }
 
@@ -95,9 +93,8 @@ pub fn targets(partition: impl BufRead, task: &Task) -> io::Result<Target> {
 pub struct RawRows {
     /// A partition of their input columns.
     pub partition: Vec<u8>,
-    /// Their number.
     pub rows: usize,
-    /// The names and cells of the columns that were asked for.
+    /// The names and cells of the columns that are passed through to the output.
     pub kept: Vec<(String, Vec<String>)>,
 }
 
@@ -143,7 +140,7 @@ impl RawSpec {
     /// Reads the table twice: for its types, and for its split.
     ///
     /// # Errors
-    /// The first thing that makes it unusable.
+    /// The first error that makes the table unusable.
     pub fn plan(&self, spec: &DataSpec, tell: crate::Tell) -> Result<RawPlan, DataError> {
         RawPlan::new(self, spec, tell)
     }

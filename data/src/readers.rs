@@ -1,4 +1,4 @@
-//! One reader per format. Each gives chunks of columns, and none knows what a cell means.
+//! One reader per format. Each yields columnar chunks, and none interprets the cells.
 
 pub(crate) mod arrays;
 pub(crate) mod chunk_rows;

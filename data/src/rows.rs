@@ -1,53 +1,49 @@
-//! Rows of a data file of any format, column by column, in chunks of bounded size. This is what a
-//! format's reader gives; nobody here knows what a cell means.
+//! The interface of all format readers: rows in columnar chunks of bounded size. Cells are not
+//! interpreted here.
 
 use crate::cell::is_exact;
 use crate::error::DataError;
 use std::fmt;
 use std::sync::Arc;
 
-/// About how many cells a chunk has: few enough to stay in the processor's cache.
+/// The approximate number of cells in a chunk: few enough to stay in the CPU cache.
 pub(crate) const CHUNK_CELLS: usize = 1 << 16;
 
-/// What a file says of one of its columns.
+/// A column's name and type, as the file declares them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ColumnHead {
     /// Its name, or `column_N` where the file names none.
     pub(crate) name: String,
-    /// What its cells are, as far as the format knows.
     pub(crate) form: Form,
 }
 
-/// What the cells of a column are by their format, before anybody has looked at them.
+/// The type of a column's cells according to the file format, before any inference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// Texts, which may stand for anything.
+    /// Untyped text.
     Text,
-    /// Numbers.
     Number,
     /// 1 for true and 0 for false.
     Flag,
     /// Seconds since 1970.
     Date,
-    /// The same, of the begin of a day.
+    /// Seconds since 1970, at the start of a day.
     Day,
     /// Images of one size, a byte for each pixel and channel.
     Image(ImageSize),
 }
 
-/// The size of an image: its bytes stand row after row, the channels of a pixel side by side.
+/// The size of an image. Its bytes are in HWC order: row-major, with interleaved channels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ImageSize {
-    /// Pixels from top to bottom.
     pub height: u32,
-    /// Pixels from left to right.
     pub width: u32,
     /// 1 for grey, 3 for red, green and blue.
     pub channels: u32,
 }
 
 impl ImageSize {
-    /// How many bytes an image has.
+    /// The size of one image in bytes.
     pub fn bytes(&self) -> usize {
         self.height as usize * self.width as usize * self.channels as usize
     }
@@ -62,13 +58,12 @@ impl fmt::Display for ImageSize {
 /// Some consecutive rows of one file.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Chunk {
-    /// Where the rows stand.
     pub(crate) places: Places,
-    /// The cells of each column, as many as there are places.
+    /// The cells of each column, one per row.
     pub(crate) columns: Vec<Cells>,
 }
 
-/// Where the rows of a chunk stand in their file, for messages.
+/// The locations of a chunk's rows in their file, for messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Places {
     /// The path as given.
@@ -79,19 +74,19 @@ pub(crate) struct Places {
     pub(crate) numbers: Vec<u64>,
 }
 
-/// How a row is found again.
+/// How a row is located.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PlaceUnit {
     /// By its line, in a text file.
     Line,
     /// By its number among the rows.
     Row,
-    /// Each in a file of this name.
+    /// By the name of its own file.
     File(Vec<String>),
 }
 
 impl Places {
-    /// How many rows there are.
+    /// The number of rows.
     pub(crate) fn len(&self) -> usize {
         self.numbers.len()
     }
@@ -110,16 +105,17 @@ impl Places {
 /// The cells of one column of a chunk.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Cells {
-    /// Of a [`Form::Text`], or numbers that are too large to be exact as others.
+    /// A [`Form::Text`] column, or integers too large for an `f64`.
     Texts(Texts),
-    /// Of a number, a flag or a date; a missing cell is no number (NaN).
+    /// Numbers, flags or dates; NaN is missing.
     Numbers(Vec<f64>),
-    /// The images one after the other; nothing if they were not asked for.
+    /// The concatenated images; empty if pixels were not requested.
     Pixels(Vec<u8>),
 }
 
 impl Cells {
-    /// Whole numbers, each as it is; `None` is missing.
+    /// Integers without loss: as numbers if all are exact in an `f64`, otherwise as text. `None` is
+    /// missing.
     pub(crate) fn of_wholes(numbers: &[Option<i128>]) -> Self {
         if numbers.iter().flatten().all(|number| is_exact(*number)) {
             let number = |number: &Option<i128>| number.map_or(f64::NAN, |number| number as f64);
@@ -132,7 +128,7 @@ impl Cells {
     }
 }
 
-/// Many short texts in one piece of memory.
+/// Many short strings in one buffer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Texts {
     all: String,
@@ -144,7 +140,7 @@ impl Texts {
         Self { all: String::with_capacity(8 * rows), ends: Vec::with_capacity(rows) }
     }
 
-    /// Appends a text without the white space around it.
+    /// Appends a string, trimmed.
     #[inline]
     pub(crate) fn push(&mut self, text: &str) {
         let bytes = text.as_bytes();
@@ -156,7 +152,6 @@ impl Texts {
         self.ends.push(self.all.len());
     }
 
-    /// How many texts there are.
     pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
@@ -172,13 +167,12 @@ impl Texts {
         memchr::memchr(b'\n', self.all.as_bytes()).is_some()
     }
 
-    /// All texts in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
         (0..self.len()).map(|row| self.get(row))
     }
 }
 
-/// An open source of rows.
+/// A reader that yields chunks of rows.
 pub(crate) trait Rows {
     /// The columns that every chunk has, in order.
     fn heads(&self) -> &[ColumnHead];
@@ -186,7 +180,7 @@ pub(crate) trait Rows {
     /// The next rows, at least one; `None` at the end.
     ///
     /// # Errors
-    /// What is wrong with the file itself; what cells mean is checked by others.
+    /// The file is malformed. The meaning of cells is checked elsewhere.
     fn next(&mut self) -> Result<Option<Chunk>, DataError>;
 }
 

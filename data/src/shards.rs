@@ -24,9 +24,7 @@ pub fn is_s3(pattern: &str) -> bool {
 pub struct Shard {
     /// Its path below the pattern's fixed prefix.
     pub name: String,
-    /// Its length.
     pub bytes: u64,
-    /// Where it is.
     pub location: Location,
 }
 
@@ -45,7 +43,7 @@ pub enum Location {
 }
 
 impl Shard {
-    /// Its hash, if that is known without reading it.
+    /// Its hash, if that is cached.
     pub fn known_hash(&self) -> Option<[u8; 32]> {
         match &self.location {
             Location::File(path) => hashes::known(path),

@@ -1,4 +1,4 @@
-//! Where data lies, as people say it. Knows which reader takes what, never how one reads.
+//! Resolves the user's data path to files, and chooses a reader for them.
 
 pub(crate) mod archive;
 pub(crate) mod data_file;
@@ -33,22 +33,21 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Where data lies and how it is read. What is not said is noticed.
+/// Where data is and how to read it. Unset options are detected.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// A file, a pattern such as `data/*.parquet`, a folder, an address such as
-    /// `https://example.org/data.csv`, or `-` for standard input. The part of a NumPy file may
+    /// A file, a pattern such as `data/*.parquet`, a folder, a URL such as
+    /// `https://example.org/data.csv`, or `-` for standard input. A subset of a NumPy file may
     /// follow: `mnist.npz#test`.
     pub path: String,
-    /// What a relative path is relative to.
+    /// The base of a relative path.
     pub folder: PathBuf,
-    /// How the rows are written.
     pub format: Option<Format>,
     /// Whether the first line of a text table names the columns.
     pub header: Option<bool>,
-    /// What stands between the cells of a text table: one ASCII character.
+    /// The delimiter of a text table: one ASCII character.
     pub delimiter: Option<char>,
-    /// Height and width that images are given.
+    /// The height and width that images are resized to.
     pub size: Option<[u32; 2]>,
     /// The encoding of text that is not UTF-8 and has no byte order mark.
     pub encoding: Option<String>,
@@ -83,8 +82,7 @@ impl Source {
         Self { path: path.to_owned(), ..Self::default() }
     }
 
-    /// The path as it is valid from every folder of this machine; `None` if the data has no path:
-    /// an address in the web, or standard input.
+    /// The absolute path; `None` for a URL or standard input.
     pub fn absolute(&self) -> Option<String> {
         if self.path == "-" || is_address(&self.path) {
             return None;
@@ -93,11 +91,10 @@ impl Source {
         path.to_str().map(str::to_owned)
     }
 
-    /// Finds the files and notices how they are written. A `target` helps to notice a header: a
-    /// name that stands in the first line.
+    /// Resolves the files and detects their format. A `target` name helps to detect the header.
     ///
     /// # Errors
-    /// Nothing there, files of a format that is not read, or files that do not make one table.
+    /// There are no files, their format is unsupported, or they do not form one table.
     pub fn find(&self, target: Option<&ColumnRef>) -> Result<Files, DataError> {
         let names = match target {
             Some(ColumnRef::Name(name)) => vec![&**name],
@@ -171,7 +168,7 @@ impl Source {
         Ok(if held_out.is_empty() { files } else { files.beside(self.within(&held_out)) })
     }
 
-    /// Unpacks and decodes a file, and finds its format.
+    /// Extracts and decodes a file, and detects its format.
     fn open(
         &self,
         file: DataFile,
@@ -186,7 +183,7 @@ impl Source {
             }
             Format::Csv | Format::JsonLines => {
                 let file = encoding::to_utf8(file, self.encoding.as_deref(), texts)?;
-                // JSON in UTF-16 shows only now.
+                // JSON in UTF-16 is only recognisable after transcoding.
                 format(&file).map(|format| (file, format))
             }
             other => Ok((file, other)),
@@ -210,13 +207,13 @@ impl Source {
             .collect()
     }
 
-    /// Paths of files in the folder of the data.
+    /// The paths of `names` within the data's folder.
     fn within(&self, names: &[String]) -> Arc<[String]> {
         let folder = self.path.trim_end_matches('/');
         names.iter().map(|name| format!("{folder}/{name}")).collect()
     }
 
-    /// Notices how `files`, at least one, are written.
+    /// Detects the format of `files`, of which there is at least one.
     fn read_as(&self, files: Vec<DataFile>, hints: &Hints<'_>) -> Result<Files, DataError> {
         let names = hints.names.iter().map(|name| folded(name)).collect();
         let texts = [&*hints.names, &hints.categories].concat();
@@ -267,7 +264,7 @@ impl Source {
     }
 }
 
-/// As people write a column where there are only texts: a number counts, anything else is a name.
+/// Parses a column given as text: an integer is an index, anything else is a name.
 impl From<&str> for ColumnRef {
     fn from(column: &str) -> Self {
         match column.parse() {

@@ -1,4 +1,4 @@
-//! What a study says of its data. Whatever it does not say is noticed in the data.
+//! A study's data settings. Whatever is not set is inferred from the data.
 
 use crate::cell::Notation;
 use crate::column_ref::ColumnRef;
@@ -10,56 +10,55 @@ use crate::transform::Transform;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The data of a study: where it is, what is to be predicted, and how it is cut.
+/// The data of a study: where it is, what to predict, and how it is split.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DataSpec {
-    /// Where the rows are.
     pub source: Source,
-    /// What is to be predicted. `None` where the format has labels.
+    /// The target column. `None` if the format has labels.
     pub target: Option<ColumnRef>,
-    /// What is learnt; `None` to see it from the target.
+    /// `None` infers it from the target.
     pub task: Option<TaskKind>,
-    /// The class that the metrics of two classes are about; `None` for the last in order.
+    /// The positive class for binary metrics; `None` for the last in order.
     pub positive: Option<String>,
-    /// On which rows models are validated.
+    /// The validation holdout.
     pub validation: HeldBack,
-    /// Cross-validation over so many folds, instead of `validation` and `partitions`.
+    /// The number of cross-validation folds, instead of `validation` and `partitions`.
     pub folds: Option<u32>,
-    /// On which rows the best model is tested once.
+    /// The test holdout, on which the best model is scored once.
     pub test: HeldBack,
-    /// A column that says of each row what it is for: `train`, `validation` or `test`.
+    /// A column that assigns each row to `train`, `validation` or `test`.
     pub split: Option<ColumnRef>,
-    /// A date or number by which rows are ordered: the latest are held back.
+    /// A date or number that orders the rows; the latest are held out.
     pub time: Option<ColumnRef>,
-    /// Rows that have the same value here stay together.
+    /// Rows with the same value in this column stay in the same subset.
     pub group: Option<ColumnRef>,
-    /// Columns that are not used.
+    /// Columns to exclude.
     pub leave_out: Vec<ColumnRef>,
-    /// What columns are, where that is not what they look like.
+    /// Column types that override inference.
     pub kinds: BTreeMap<String, KindName>,
-    /// What stands for a missing cell, beside an empty one and the usual strings, such as `NA`; if it is
-    /// empty, these words are words.
+    /// Missing-value markers besides the empty cell and the defaults, such as `NA`. An empty list
+    /// disables the defaults.
     pub missing: Option<Vec<String>>,
-    /// Words that stand for themselves, though they are among those for a missing cell.
+    /// Strings that are ordinary values, although they are missing-value markers by default.
     pub present: Vec<String>,
-    /// What separates the decimals of a number; `None` to see it in the data.
+    /// The decimal mark; `None` infers it.
     pub decimal: Option<char>,
-    /// How dates are written, in the letters of `strftime`, where it cannot be noticed.
+    /// `strftime` formats of dates that cannot be inferred.
     pub dates: Vec<String>,
-    /// How numbers are scaled.
+    /// The default scaling of numeric columns.
     pub scaling: ScalingKind,
-    /// How the numbers of single columns are scaled.
+    /// Per-column overrides of `scaling`.
     pub scalings: BTreeMap<String, ScalingKind>,
-    /// A word that comes up less often in the training rows counts as unknown; `None` for a number
-    /// that follows from how many rows there are.
+    /// A category that occurs less often in the training rows counts as unknown. `None` derives the
+    /// threshold from the row count.
     pub rare: Option<u32>,
-    /// Number of training partitions; `None` for some, as many as the data needs.
+    /// The number of training partitions; `None` derives it from the size of the data.
     pub partitions: Option<u32>,
-    /// Steps of an example, in a sequence.
+    /// The number of steps in each example of a time series.
     pub window: u32,
-    /// How many steps after its last step the target of an example lies.
+    /// The forecast horizon: how many steps after an example's last step its target lies.
     pub horizon: u32,
-    /// Decides which rows go where.
+    /// Seeds the split.
     pub seed: [u8; 32],
     /// What a stored study with transform version 1 fitted. It is applied instead of inferring again,
     /// which rebuilds that study's partitions.
@@ -67,7 +66,7 @@ pub struct DataSpec {
 }
 
 impl DataSpec {
-    /// What a study says that names its data and no more.
+    /// The default settings for `source`.
     pub fn of(source: Source) -> Self {
         Self {
             source,
@@ -97,7 +96,7 @@ impl DataSpec {
         }
     }
 
-    /// How cells are written, as far as it is said.
+    /// The notation as configured, before inference.
     pub(crate) fn notation(&self, files: &Files) -> Notation {
         let usual = Notation::default();
         let mut missing = match &self.missing {
@@ -123,16 +122,16 @@ impl DataSpec {
     }
 }
 
-/// Rows that are not trained on.
+/// A holdout set: rows that are not trained on.
 #[derive(Debug, Clone, PartialEq)]
 pub enum HeldBack {
-    /// A share of the rows, from 0 up to 1.
+    /// A fraction of the rows, from 0 to below 1.
     Share(f64),
     /// The rows of another file.
     File(Source),
 }
 
-/// What is learnt, in one word.
+/// A task, as a study names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TaskKind {
@@ -142,15 +141,15 @@ pub enum TaskKind {
     Regression,
 }
 
-/// What a column is, in one word.
+/// A column type, as a study declares it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum KindName {
-    /// Numbers that mean more and less.
+    /// Numeric.
     Number,
-    /// One word, or one number, of several.
+    /// Categorical, whether strings or numbers.
     Category,
-    /// A day, or a moment.
+    /// A date or timestamp.
     Date,
 }
 
@@ -158,14 +157,14 @@ pub enum KindName {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ScalingKind {
-    /// To mean 0 and standard deviation 1.
+    /// Standardisation to mean 0 and standard deviation 1.
     Deviation,
-    /// To the range from 0 to 1.
+    /// Min-max scaling to the range from 0 to 1.
     Range,
-    /// By the logarithm of the size, then as [`ScalingKind::Deviation`]: for amounts.
+    /// The signed logarithm, then as [`ScalingKind::Deviation`]. Suits amounts.
     Logarithm,
-    /// By rank: equally many values in equal ranges.
+    /// A quantile transform to a uniform distribution.
     Quantiles,
-    /// Not at all.
+    /// No scaling.
     None,
 }

@@ -1,4 +1,4 @@
-//! What the tests of all readers need: files in a folder of their own, and their rows as texts.
+//! Helpers for reader tests: temporary files, and their rows as strings.
 
 use crate::error::DataError;
 use crate::rows::{Cells, Rows};
@@ -10,7 +10,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use tempfile::TempDir;
 
-/// Files that are gone after the test.
+/// A temporary folder, deleted after the test.
 pub(crate) struct Folder(TempDir);
 
 impl Folder {
@@ -21,11 +21,11 @@ impl Folder {
         folder
     }
 
-    /// Writes a file; makes the folders that are named.
+    /// Writes a file, and creates its parent folders.
     pub(crate) fn write(&self, name: &str, bytes: &[u8]) {
         let path = self.path(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        // Some file systems wait for the disk when a file is written anew, and not for a new one.
+        // Some file systems flush to disk when a file is overwritten, but not for a new one.
         let _ = std::fs::remove_file(&path);
         std::fs::write(path, bytes).unwrap();
     }
@@ -43,19 +43,19 @@ impl Folder {
         read(&self.source(path))
     }
 
-    /// Why `path` cannot be read, without the folder.
+    /// The error message for reading `path`, without the folder's prefix.
     pub(crate) fn mistake(&self, path: &str) -> String {
         self.mistake_of(&self.source(path))
     }
 
-    /// The same for a source that says more.
+    /// The same for a source with options.
     pub(crate) fn mistake_of(&self, source: &Source) -> String {
         let told = read(source).unwrap_err().to_string();
         told.replace(&format!("{}/", self.0.path().display()), "")
     }
 }
 
-/// Rows as texts.
+/// The rows of a file, as strings.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Read {
     pub(crate) names: Vec<String>,
@@ -139,7 +139,8 @@ pub(crate) fn zip(files: &[(&str, Vec<u8>)], packed: bool) -> Vec<u8> {
     all
 }
 
-/// Reads a file that ends too early, and one with any of its bytes changed: rows or a mistake.
+/// Reads truncated and bit-flipped copies of a file. Each may give rows or an error, but must not
+/// panic.
 pub(crate) fn damage(name: &str, whole: &[u8]) {
     let folder = Folder::with(&[]);
     let read = |bytes: &[u8]| {

@@ -1,6 +1,6 @@
-//! What becomes of each column on its way to a model, as learnt from the training rows. It belongs to
-//! the model: whoever asks the model about a row of a file needs it. It is plain JSON, so that other
-//! languages can do the same (see `docs/data.md`).
+//! The preprocessing of each column, fitted on the training rows. It belongs to the model, since
+//! every prediction from a file needs it. It is plain JSON, so that other languages can apply it
+//! (see `docs/data.md`).
 
 pub(crate) mod encoder;
 pub(crate) mod fit;
@@ -18,25 +18,24 @@ use serde::{Deserialize, Serialize};
 /// The version that this build writes. It reads all earlier ones.
 pub const VERSION: u32 = 2;
 
-/// What becomes of a row.
+/// The fitted preprocessing that turns a row into model inputs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Transform {
     /// [`VERSION`].
     pub version: u32,
-    /// How cells are written.
     pub notation: Notation,
     /// All columns but the target, in the order of the file.
     pub columns: Vec<Column>,
     /// Steps of an example; 1 for a table.
     pub steps: u32,
-    /// How many steps after its last step the target of an example lies.
+    /// The forecast horizon: how many steps after an example's last step its target lies.
     pub horizon: u32,
-    /// Of a series: the column that orders its steps.
+    /// For a time series: the column that orders its steps.
     pub time: Option<String>,
-    /// Of a series: the median step of that column, in seconds if it holds dates.
+    /// For a time series: the median step of that column, in seconds if it holds dates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<f64>,
-    /// The column that tells several series apart.
+    /// The column that identifies each of several series.
     pub group: Option<String>,
     /// How image files become bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,7 +43,7 @@ pub struct Transform {
 }
 
 impl Default for Transform {
-    /// That of data without columns.
+    /// The transform of data without columns.
     fn default() -> Self {
         Self {
             version: VERSION,
@@ -60,44 +59,41 @@ impl Default for Transform {
     }
 }
 
-/// What becomes of a column.
+/// The preprocessing of one column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Column {
-    /// Its name.
     pub name: String,
-    /// Its place in the file, from 0.
+    /// Its index in the file.
     pub place: usize,
-    /// How its cells are written.
+    /// Its parsing settings.
     #[serde(default, skip_serializing_if = "Spelling::is_default")]
     pub spelling: Spelling,
-    /// What it becomes.
+    /// How it is encoded.
     #[serde(flatten)]
     pub becomes: Becomes,
 }
 
-/// What the cells of a column become.
+/// How the cells of a column are encoded as model inputs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "becomes", rename_all = "lowercase")]
 pub enum Becomes {
-    /// A scaled number, 0 if it is missing; then, if `gaps`, 1 for a missing cell and 0 for others.
+    /// A scaled number, 0 if it is missing. If `gaps` is set, a missing indicator follows.
     Number {
-        /// How it is scaled.
         scale: Scale,
-        /// Whether missing cells are told from others.
+        /// Whether there is a missing indicator.
         gaps: bool,
     },
-    /// As a number, in seconds since 1970; then sine and cosine of its place in each of `cycles`.
+    /// Scaled seconds since 1970, then the sine and cosine of the phase in each of `cycles`.
     Date {
-        /// How the seconds are scaled.
         scale: Scale,
-        /// Whether missing cells are told from others.
+        /// Whether there is a missing indicator.
         gaps: bool,
-        /// The cycles that matter.
+        /// The cycles that the training dates cover.
         cycles: Vec<Cycle>,
     },
-    /// The place of its word in `words`, from 1; 0 for what is missing or not among them.
+    /// The position of its value in `words`, from 1; 0 for a missing or unknown value.
     Category {
-        /// The words, the most frequent one first.
+        /// The vocabulary, most frequent category first.
         words: Vec<String>,
     },
     /// The bytes of the image.
@@ -109,20 +105,20 @@ pub enum Becomes {
         /// Their standard deviation, above 0.
         deviation: f32,
     },
-    /// Nothing.
+    /// Excluded from the inputs.
     Unused {
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
 
-/// What comes again and again in time.
+/// A period for the cyclical encoding of dates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cycle {
     /// 365.2425 days.
     Year,
-    /// 7 days; a Thursday is its begin, as 1970 began on one.
+    /// 7 days, starting on Thursday, as 1970 did.
     Week,
     /// 86,400 seconds.
     Day,
@@ -141,7 +137,7 @@ impl Cycle {
         }
     }
 
-    /// Where a moment lies in it, from 0 to 1.
+    /// The phase of a timestamp in this cycle, from 0 to 1.
     pub(crate) fn share(self, moment: f64) -> f64 {
         (moment / self.seconds()).rem_euclid(1.0)
     }
@@ -184,12 +180,12 @@ impl Transform {
         self
     }
 
-    /// How many columns a model sees.
+    /// The number of columns that a model uses.
     pub fn inputs_len(&self) -> usize {
         self.columns.iter().filter(|column| column.is_used()).count()
     }
 
-    /// What a model is given.
+    /// The model's inputs.
     pub fn inputs(&self) -> Inputs {
         let mut inputs = Inputs { steps: self.steps, ..Inputs::default() };
         for Column { name, becomes, .. } in &self.columns {
@@ -225,7 +221,7 @@ impl Inputs {
     }
 }
 
-/// A moment of a column of this form as text tables have it.
+/// Formats a timestamp of a column of this type as a text table would have it.
 pub(crate) fn moment_as_text(form: Form, moment: f64) -> String {
     if form == Form::Day { as_iso_day(moment) } else { as_iso(moment) }
 }

@@ -1,5 +1,5 @@
-//! Rows to predict for: a file in any format whose target may be there or not, treated as the rows
-//! that the model learnt from.
+//! Rows to predict: a file in any format, with or without a target, encoded as the training rows
+//! were.
 
 mod decimals;
 mod layout;
@@ -26,21 +26,21 @@ use schema_check::SchemaCheck;
 
 const NO_QUOTING: &str = "pass --quoting false";
 
-/// What is stated about the cells of a file to predict.
+/// Parsing options for a file to predict.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stated {
     /// The decimal mark of this file.
     pub decimal: Option<char>,
-    /// The decimal mark that the study stated. A file that contradicts it is rejected.
+    /// The decimal mark that the study configured. A file that contradicts it is rejected.
     pub trained_decimal: Option<char>,
     /// The `strftime` formats of this file.
     pub dates: Vec<String>,
 }
 
-/// Rows to predict for, and what is to stand beside the answers.
+/// Rows to predict, and the columns to pass through beside the predictions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Unlabelled {
-    /// The rows; their targets mean nothing.
+    /// The encoded rows. Their targets are placeholders.
     pub rows: Partition,
     /// The names of the columns that are kept, and their cells as in the file.
     pub kept: Vec<(String, Vec<String>)>,
@@ -52,7 +52,7 @@ pub struct Unlabelled {
 }
 
 impl Unlabelled {
-    /// Where an example stands in the file: of a series, its last step.
+    /// The location of an example in the file; for a series, that of its last step.
     pub fn place(&self, example: usize) -> String {
         let mut row = self.ends.get(example).map_or(example, |end| *end as usize);
         for places in &self.places {
@@ -66,11 +66,11 @@ impl Unlabelled {
 }
 
 impl Source {
-    /// Reads rows to predict for. Columns are found by name where both files name them, else by
-    /// place. The columns of `keep` are given back as they are.
+    /// Reads rows to predict. Columns are matched by name if both files have names, otherwise by
+    /// position. The `keep` columns are returned unchanged.
     ///
     /// # Errors
-    /// Columns that are missing; all cells that cannot be used, at once.
+    /// Columns are missing, or cells cannot be used (all are reported together).
     pub fn read_unlabelled(
         &self,
         transform: &Transform,
@@ -83,7 +83,7 @@ impl Source {
     /// As [`Source::read_unlabelled`], with settings for this file.
     ///
     /// # Errors
-    /// The same.
+    /// As [`Source::read_unlabelled`].
     pub fn read_unlabelled_with(
         &self,
         stated: &Stated,
@@ -190,7 +190,7 @@ impl Source {
     }
 }
 
-/// Formats that are stated for this file replace those of training.
+/// Formats given for this file replace those of training.
 fn with_formats(trained: &Notation, formats: &[String]) -> Notation {
     match formats {
         [] => trained.clone(),
@@ -198,12 +198,12 @@ fn with_formats(trained: &Notation, formats: &[String]) -> Notation {
     }
 }
 
-/// Collects what arranges rows into the windows of a time series.
+/// Collects what is needed to arrange rows into the windows of a time series.
 #[derive(Default)]
 struct RowOrder {
     time: Option<usize>,
     group: Option<usize>,
-    /// The target's column, if its past is an input.
+    /// The target's column, if its history is an input.
     past: Option<usize>,
     notes: Notes,
     empty_rows: Examples,
@@ -241,7 +241,7 @@ impl RowOrder {
     }
 }
 
-/// What the model is asked, and of a series the row with which each example ends.
+/// The examples to predict and, for a series, the last row of each.
 fn examples(
     all: Encoded,
     notes: &Notes,
@@ -261,7 +261,7 @@ fn examples(
     }
     let mut series = notes.series();
     for rows in &mut series {
-        // What is still to come has no past: the last example ends before it.
+        // Trailing rows without a target are future steps, so the last window ends before them.
         let is_known = |row: &u32| notes.lacking.binary_search(row).is_err();
         rows.truncate(rows.iter().rposition(is_known).map_or(0, |last| last + 1));
     }

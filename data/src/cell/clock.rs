@@ -39,10 +39,10 @@ const ZONES: [(&str, i32); 31] = [
 ];
 
 pub(super) struct Time {
-    /// Since midnight UTC of the date beside it.
+    /// Seconds since midnight UTC of the accompanying date.
     pub(super) seconds: f64,
     pub(super) fraction: f64,
-    /// The first byte after it.
+    /// The byte offset just after the time.
     pub(super) end: usize,
 }
 
@@ -88,7 +88,7 @@ pub(super) fn duration(text: &str) -> Option<f64> {
     Some(3600.0 * hours + 60.0 * sixtieth(minutes)? + sixtieth(whole)? + fraction)
 }
 
-/// Seconds east of UTC, of a known abbreviation or a numeric offset.
+/// Parses a zone abbreviation or a numeric offset into seconds east of UTC.
 pub(super) fn offset_of(zone: &str) -> Option<i32> {
     let mut cursor = Cursor { text: zone, at: 0, spans: &mut |_, _| () };
     cursor.offset().filter(|_| cursor.at == zone.len())

@@ -36,7 +36,7 @@ impl Order {
     pub(crate) const ALL: [Self; 3] = [Self::Dmy, Self::Mdy, Self::Ymd];
 }
 
-/// An order holds for one separator: `1.2.2024` says nothing about `1/2/2024`.
+/// A field order applies to one separator only: `1.2.2024` says nothing about `1/2/2024`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FieldOrder {
     pub(crate) order: Order,
@@ -61,7 +61,7 @@ impl FieldOrder {
 pub(crate) struct Date {
     /// The Unix time in each of [`Order::ALL`].
     pub(crate) readings: [Option<f64>; 3],
-    /// Between the fields, if their order matters.
+    /// The separator between the fields, if their order matters.
     pub(crate) separator: Option<char>,
     pub(crate) has_short_year: bool,
 }
@@ -84,8 +84,8 @@ impl Date {
         })
     }
 
-    /// In the first of `orders` that applies. Without one, the year is last if it can be, dotted
-    /// dates start with the day, and `01/02/2024` has no reading.
+    /// The Unix time under the first of `orders` that applies. If none does, the year is last where
+    /// possible, dotted dates start with the day, and `01/02/2024` is ambiguous (`None`).
     pub(crate) fn resolve(&self, mut orders: impl Iterator<Item = FieldOrder>) -> Option<f64> {
         match (orders.find(|it| Some(it.separator) == self.separator), self.readings) {
             (Some(known), readings) => readings[known.order as usize],
@@ -110,7 +110,7 @@ pub(crate) fn format_of(text: &str, order: Order) -> Option<String> {
     Some(format)
 }
 
-/// Hears which bytes of a cell stand for which `strftime` specifier.
+/// A callback that receives each byte range of a cell with its `strftime` specifier.
 pub(super) type Spans<'a> = &'a mut dyn FnMut(Range<usize>, &'static str);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -135,7 +135,7 @@ struct Parts<'a> {
     text: &'a str,
     fields: [Field; 3],
     has_time: bool,
-    /// Since midnight UTC.
+    /// Seconds since midnight UTC.
     seconds: f64,
     fraction: f64,
 }
@@ -186,7 +186,7 @@ impl<'a> Parts<'a> {
         Some(parts)
     }
 
-    /// What each field is.
+    /// The `strftime` specifier of each field.
     fn roles(&self, order: Order) -> Option<&'static [&'static str]> {
         use Shape::{Absent, Digits, MonthName, Quarter};
         let gap = |at: usize| &self.text[self.fields[at].end..self.fields[at + 1].start];

@@ -1,5 +1,5 @@
 //! Numbers as programs, spreadsheets and accountants write them. Only the form `1.234` or `1,234`
-//! needs a decimal mark from the caller; every other spelling has one reading.
+//! needs a decimal mark from the caller; every other spelling is unambiguous.
 
 const SPACES: [char; 4] = [' ', '\u{a0}', '\u{202f}', '\u{2009}'];
 const MINUS: [char; 3] = ['-', '−', '–'];
@@ -8,7 +8,7 @@ const CURRENCIES: [&str; 22] = [
     "INR", "CAD", "AUD", "kr.", "kr", "zł", "Kč", "руб.",
 ];
 
-/// What a number shows about the decimal mark.
+/// What a number reveals about the decimal mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
     None,
@@ -114,7 +114,7 @@ fn accounting_zero(text: &str) -> Option<Number<'_>> {
     })
 }
 
-/// What stands on one side of the digits.
+/// The sign and unit before or after the digits.
 #[derive(Default)]
 struct Affix<'a> {
     sign: Option<char>,

@@ -1,5 +1,5 @@
-//! Reads the cells of one column. Training and prediction share it, and a result depends on the
-//! cell and the parser alone.
+//! Parses the cells of one column, for both training and prediction. A result depends only on the
+//! cell and the parser.
 
 use super::clock;
 use super::date::{Date, FieldOrder};
@@ -20,7 +20,7 @@ pub(crate) struct Parser {
     pub(crate) spelling: Spelling,
 }
 
-/// What holds for all columns.
+/// The settings that all columns share.
 #[derive(Debug)]
 struct Shared {
     missing: Vec<String>,
@@ -42,9 +42,9 @@ pub(crate) enum Detail<'a> {
         mark: Mark,
         unit: &'a str,
     },
-    /// Also of a date that the parser's field order leaves as text.
+    /// Also set for a date that stays text because the parser's field order does not fit.
     Date(Date),
-    /// A date in this stated format.
+    /// A date in this configured format.
     Format(&'a str),
 }
 
@@ -79,7 +79,7 @@ impl Parser {
         Self { shared: self.shared.clone(), form, spelling }
     }
 
-    /// One for each column, before anything is known of its spelling.
+    /// One parser per column, each with the default spelling.
     pub(crate) fn for_columns(&self, heads: &[ColumnHead]) -> Vec<Self> {
         heads.iter().map(|head| self.for_column(head.form, Spelling::default())).collect()
     }
@@ -92,7 +92,7 @@ impl Parser {
         self.shared.legacy
     }
 
-    /// Reads trimmed text.
+    /// Parses trimmed text.
     pub(crate) fn parse<'a>(&'a self, text: &'a str) -> (Cell, Detail<'a>) {
         match number::parse(text, self.decimal()) {
             Some(Number { value, mark, unit }) if self.numbers_are_final() => {
@@ -102,7 +102,7 @@ impl Parser {
         }
     }
 
-    /// Whether what parses as a number is one, rather than a date or a missing-value marker.
+    /// Whether text that parses as a number cannot also be a date or a missing-value marker.
     fn numbers_are_final(&self) -> bool {
         let Shared { legacy, formats, sentinels, .. } = &*self.shared;
         !legacy
@@ -111,7 +111,7 @@ impl Parser {
             && (formats.is_empty() || self.spelling.numeric)
     }
 
-    /// For the cells of one column of a chunk.
+    /// A caching parser for one column of a chunk.
     pub(crate) fn reader(&self) -> Reader<'_> {
         let plain = self.numbers_are_final().then(|| self.decimal());
         Reader { parser: self, plain, known: HashMap::default() }
@@ -172,7 +172,7 @@ impl Parser {
         self.shared.sentinels.contains(&if value.is_infinite() { f64::INFINITY } else { value })
     }
 
-    /// Reads a value of a typed column; the text is for messages and labels.
+    /// Interprets a value of a typed column. The returned text is for messages and labels.
     #[inline]
     pub(crate) fn typed(&self, value: f64) -> (Cell, &'static str) {
         match self.form {
@@ -246,10 +246,10 @@ impl Parser {
     }
 }
 
-/// A [`Parser`] for many cells: plain numbers take a short path, and recurring text is parsed once.
+/// A [`Parser`] for many cells: plain numbers take a fast path, and repeated text is parsed once.
 pub(crate) struct Reader<'a> {
     parser: &'a Parser,
-    /// The decimal mark, if the short path applies.
+    /// The decimal mark, if the fast path applies.
     plain: Option<char>,
     known: HashMap<&'a str, (Cell, Detail<'a>)>,
 }
@@ -285,7 +285,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// One spelling for each number. Integers too large for an `f64` keep their digits.
+/// The canonical spelling of a number. Integers too large for an `f64` keep their digits.
 pub(crate) fn canonical(number: f64, text: &str) -> Cow<'_, str> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let is_integer = !digits.is_empty() && are_digits(digits);
@@ -295,7 +295,7 @@ pub(crate) fn canonical(number: f64, text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Whether transform version 1 read this spelling of a number as one.
+/// Whether transform version 1 parsed this text as a number.
 fn was_number(text: &str) -> bool {
     let digits = text.trim_start_matches([' ', '\u{a0}', '$', '€', '£', '¥', '%', '-', '+']);
     let digits = digits.trim_end_matches([' ', '\u{a0}', '$', '€', '£', '¥', '%']);

@@ -1,4 +1,4 @@
-//! Text as it looks, rather than as it is encoded.
+//! Normalises text, so that strings that look the same compare equal.
 
 use std::borrow::Cow;
 use unicode_normalization::UnicodeNormalization;
@@ -20,12 +20,12 @@ fn is_invisible(character: char) -> bool {
     matches!(character, '\0' | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// A column name without case, and without the `#` that NumPy puts before a header.
+/// A column name in lower case, without the `#` that NumPy puts before a header.
 pub(crate) fn folded(name: &str) -> String {
     normalised(name.strip_prefix("# ").unwrap_or(name)).to_lowercase()
 }
 
-/// A cell for a message.
+/// Truncates a cell for display in a message.
 pub(crate) fn shortened(cell: &str) -> String {
     const SHOWN: usize = 40;
     match cell.char_indices().nth(SHOWN) {

@@ -11,7 +11,7 @@ pub(crate) const DAY: f64 = 86_400.0;
 /// 1970-01-01 as a spreadsheet serial.
 const SERIAL_1970: f64 = 25_569.0;
 
-/// What the numbers of a date column count.
+/// The unit of the numbers in a date column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum TimeUnit {
@@ -40,7 +40,7 @@ impl TimeUnit {
         calendar.map_or(Self::unix(low.abs().max(high.abs())), |(unit, _)| unit)
     }
 
-    /// Transform version 1 chose for each value, and knew fewer units.
+    /// Transform version 1 inferred the unit per value, and knew fewer units.
     pub(crate) fn of_version_1(number: f64) -> Self {
         match Self::of_range(number, number) {
             Self::Yyyymmdd => Self::Yyyymmdd,
@@ -93,7 +93,7 @@ pub(crate) fn midnight(year: u32, month: u32, day: u32) -> Option<f64> {
     Some(day.and_time(NaiveTime::MIN).and_utc().timestamp() as f64)
 }
 
-/// Seconds from a count of ticks, equal for every tick length that can express them.
+/// Converts ticks to seconds. The same instant gives the same result at every tick resolution.
 pub(crate) fn seconds_of(ticks: i64, per_second: i64) -> f64 {
     ticks.div_euclid(per_second) as f64 + ticks.rem_euclid(per_second) as f64 / per_second as f64
 }
@@ -123,12 +123,12 @@ pub(crate) fn in_format(text: &str, format: &str, legacy: bool) -> Option<f64> {
     if !legacy {
         let _ = parsed.set_minute(0);
     }
-    // `%Y` also takes two digits, as a year of antiquity.
+    // `%Y` also accepts two digits, as a year in antiquity.
     let time = day
         .filter(|day| day.year() >= 1000)?
         .and_time(parsed.to_naive_time().unwrap_or(NaiveTime::MIN))
         .and_utc();
-    // chrono skips what stands at `%Z`.
+    // chrono skips the text that `%Z` matches.
     let zone =
         || text.split(' ').skip(1).find_map(offset_of).filter(|_| !legacy && format.contains("%Z"));
     let seconds = time.timestamp() - i64::from(parsed.offset().or_else(zone).unwrap_or(0));

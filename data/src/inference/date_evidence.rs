@@ -1,11 +1,11 @@
-//! What the dates of a column show about their format.
+//! Collects evidence about the date format of a column.
 
 use crate::cell::date::{Date, FieldOrder, Order, format_of};
 use crate::cell::normalised;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct DateEvidence {
-    /// The stated format that the first such cell matched.
+    /// The first configured format that a cell matched.
     pub(crate) stated: Option<String>,
     /// Dates that were left as text for lack of a fitting order, and the first of them.
     pub(crate) unresolved: u64,
@@ -45,7 +45,7 @@ impl DateEvidence {
         best.map(|order| FieldOrder { order, separator }).collect()
     }
 
-    /// With the preferences of [`Date::resolve`].
+    /// The inferred order, breaking ties as [`Date::resolve`] does.
     pub(crate) fn order(&self) -> Option<FieldOrder> {
         match self.candidates()[..] {
             [first, second, ..] if second.order == Order::Mdy && first.separator != '.' => None,

@@ -1,19 +1,19 @@
-//! Whether a column gives the answer away: each of its values goes with one answer, as `alive` does
-//! beside `survived`. Such a column is the target in other words, and no rows to predict for have it.
+//! Detects target leakage: a column that is the target in another form, such as `alive` beside
+//! `survived`. Such a column is not available at prediction time.
 
 use crate::transform::fit::Answer;
 use std::collections::HashMap;
 
-/// A column with more different values is no copy of a few classes.
+/// A column with more distinct values is not considered a copy of the classes.
 const VALUES_MAX: usize = 100;
 
 /// Fewer rows may agree by chance.
 const ROWS_MIN: u64 = 50;
 
-/// Two columns of numbers that are so much alike are one.
+/// Above this absolute Pearson correlation, a numeric column is a copy of the target.
 const CORRELATION_MIN: f64 = 0.999_99;
 
-/// What speaks for it so far.
+/// Accumulates the evidence that one column leaks the target.
 #[derive(Debug, Default)]
 pub(crate) struct Giveaway {
     rows: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Giveaway {
 }
 
 impl Giveaway {
-    /// Takes in a row; false if the column does not give the answer away.
+    /// Adds a row. Returns false once the column is known not to leak the target.
     pub(crate) fn add_word(&mut self, word: &str, answer: Answer) -> bool {
         let Answer::Class(class) = answer else { return false };
         self.rows += 1;
@@ -41,14 +41,14 @@ impl Giveaway {
             Answer::Class(_) => self.add_word(&number.to_string(), answer),
             Answer::Value(value) => {
                 self.compare(number, value);
-                // Two rows lie on a line; after many, hardly any pair of columns does.
+                // Any two rows lie on a line, so test only after enough rows, at powers of two.
                 self.rows < ROWS_MIN || !self.rows.is_power_of_two() || self.are_alike()
             }
             Answer::None => true,
         }
     }
 
-    /// The co-moment as numbers come, after Welford.
+    /// Updates the means, squared deviations and co-moment with Welford's online algorithm.
     fn compare(&mut self, number: f64, value: f64) {
         self.rows += 1;
         let off = [number - self.means[0], value - self.means[1]];
@@ -66,9 +66,9 @@ impl Giveaway {
         spread > 0.0 && self.products.abs() / spread > CORRELATION_MIN
     }
 
-    /// Why the column is left out, if it gives the answer away.
+    /// The reason to exclude the column, if it leaks the target.
     pub(crate) fn reason(&self) -> Option<String> {
-        // A target with a single class in the training rows goes with everything.
+        // If the training rows have a single class, every column predicts it.
         let classes = self.classes.values().collect::<std::collections::BTreeSet<_>>().len();
         match (self.rows >= ROWS_MIN, classes) {
             (false, _) => None,
@@ -76,7 +76,7 @@ impl Giveaway {
                 .are_alike()
                 .then(|| "target leakage: perfectly correlated with the target".to_owned()),
             (_, 1) => None,
-            // Many values may go with one class each by chance, or by right.
+            // With many values, each may have one class by chance or legitimately.
             (_, classes) if self.classes.len() > 2 * classes => None,
             _ => Some("target leakage: each value belongs to one class".to_owned()),
         }

@@ -1,4 +1,4 @@
-//! What a column is: decided from the counts of the first pass, and said in words.
+//! Infers the type of each column from the statistics of the first pass.
 
 use crate::error::DataError;
 use crate::inference::look::Look;
@@ -13,14 +13,14 @@ use crate::spec::{DataSpec, KindName, TaskKind};
 /// A wide table can have the same warning for every column.
 const REMARKS_MAX: usize = 20;
 
-/// What a column is.
+/// The inferred type of a column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Kind {
     Number,
     Date,
     Category,
     Image(ImageSize),
-    /// No model sees it, for this reason.
+    /// Excluded from the features, with the reason.
     Unused(UnusedReason),
 }
 
@@ -37,15 +37,15 @@ pub(crate) enum UnusedReason {
     Other(&'static str),
 }
 
-/// What was decided of a data set.
+/// The inferred column types and task of a data set.
 pub(crate) struct Decided {
     pub(crate) kinds: Vec<Kind>,
     pub(crate) task: TaskSeen,
-    /// What its owner may not expect, a sentence each.
+    /// One sentence each.
     pub(crate) remarks: Vec<String>,
 }
 
-/// The kind of each column, and the task.
+/// Infers the kind of each column, and the task.
 pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError> {
     let (mut mistakes, mut remarks) = (Vec::new(), Vec::new());
     let (mut kinds, marks) = (Vec::new(), marks_of(spec, &look.roles, &look.columns));
@@ -96,7 +96,7 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
     }
     let is_used = |kind: &Kind| !matches!(kind, Kind::Unused(_));
     if !kinds.iter().any(is_used) && spec.horizon == 0 {
-        // A single column of numbers is worth a try, even if a row counter.
+        // With no other feature, even a row counter is worth a try.
         for (kind, seen) in kinds.iter_mut().zip(&look.columns) {
             if *kind == Kind::Unused(UnusedReason::RowCounter) && seen.head.name != target.head.name
             {
@@ -107,7 +107,7 @@ pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError>
     Ok(Decided { kinds, task, remarks })
 }
 
-/// Numbers or dates that are categorical because there is other text among them.
+/// Warns of a column of mostly numbers or dates that is categorical because of other text in it.
 fn of_words_among_numbers(kind: &Kind, seen: &Seen) -> Option<String> {
     let expected = [Expected::Numbers, Expected::Dates]
         .into_iter()
@@ -177,17 +177,18 @@ fn kind(spec: &DataSpec, look: &Look, at: usize, mistakes: &mut Vec<Mistake>) ->
     }
 }
 
-/// From how many rows on numbers without a gap count the rows: few years in a row are years.
+/// Consecutive integers are a row counter above this many rows. The limit is high unless they start
+/// at 0 or 1, because a short run may be years.
 fn counted_from(first: f64) -> u64 {
     if first == 0.0 || first == 1.0 { 2 } else { 1_000 }
 }
 
-/// What a study says of a column of words.
+/// The setting that declares the column categorical.
 fn words_for(seen: &Seen) -> String {
     format!("data.kinds = {{ {} = \"category\" }}", key(&seen.head.name))
 }
 
-/// A name as a key of the study file.
+/// Formats a name as a TOML key, quoted if necessary.
 pub(crate) fn key(name: &str) -> String {
     let is_bare = |letter: char| letter.is_ascii_alphanumeric() || letter == '_' || letter == '-';
     match !name.is_empty() && name.chars().all(is_bare) {

@@ -1,15 +1,15 @@
-//! The target as labels, gathered while nobody knows yet whether it holds classes or values.
+//! Collects the target's values as labels, before the task is known.
 
 use crate::cell::{Cell, Parser, as_iso, normalised};
 use foldhash::HashMap;
 
-/// More labels than a classification may have. A column with more holds values.
+/// The most labels that a classification may have. A target with more is taken as continuous.
 pub(crate) const LABELS_MAX: usize = 65_536;
 
 /// A row without a label.
 pub(crate) const NO_LABEL: u32 = u32::MAX;
 
-/// The labels of all rows, numbered as they came.
+/// The label of every row, coded in order of first appearance.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Labels {
     codes: HashMap<Box<str>, u32>,
@@ -20,7 +20,7 @@ pub(crate) struct Labels {
 }
 
 impl Labels {
-    /// Takes in the target of the next row.
+    /// Adds the target of the next row.
     pub(crate) fn push(&mut self, cell: Cell, text: &str, parser: &Parser) {
         if self.too_many {
             return;
@@ -53,13 +53,13 @@ impl Labels {
         code
     }
 
-    /// How many different labels there are; `None` if they are too many to be labels.
+    /// The number of distinct labels; `None` if it exceeds [`LABELS_MAX`].
     pub(crate) fn len(&self) -> Option<usize> {
         (!self.too_many).then_some(self.codes.len())
     }
 
-    /// The labels in order (numbers by size, then texts), and the class of each row, [`NO_LABEL`]
-    /// for a row without one. The rows are given away: there may be very many.
+    /// The sorted labels (numbers by value, then text) and the class of each row, [`NO_LABEL`] for
+    /// a row without one. The rows are moved out, as there may be very many.
     pub(crate) fn take_classes(&mut self) -> (Vec<String>, Vec<u32>) {
         let mut labels: Vec<(&str, u32)> =
             self.codes.iter().map(|(label, code)| (&**label, *code)).collect();

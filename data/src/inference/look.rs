@@ -1,5 +1,5 @@
-//! The first pass over the rows: what each column looks like, and what is needed of single rows to
-//! split them.
+//! The first pass over the rows: collects statistics of each column, and the per-row metadata that
+//! the split needs.
 
 use crate::cell::{Cell, Notation, Parser};
 use crate::column_ref::{ColumnRef, listed};
@@ -16,7 +16,7 @@ use crate::source::files::Files;
 use crate::spec::{DataSpec, HeldBack, KindName};
 use std::collections::{BTreeSet, HashMap};
 
-/// What the first pass has found.
+/// The result of the first pass.
 pub(crate) struct Look {
     pub(crate) rows: AllRows,
     pub(crate) notation: Notation,
@@ -26,7 +26,7 @@ pub(crate) struct Look {
     pub(crate) parsers: Vec<Parser>,
 }
 
-/// Columns that do more than feed a model.
+/// The indices of the columns with a special role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Roles {
     pub(crate) target: usize,
@@ -36,28 +36,27 @@ pub(crate) struct Roles {
     pub(crate) left_out: BTreeSet<usize>,
 }
 
-/// What is kept of every row, as far as the split needs it: a few bytes each.
+/// What the split needs to know of every row: a few bytes each.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     pub(crate) rows: usize,
-    /// The first row of each file that is held back, and what it is for.
+    /// The first row of each holdout file, and its subset.
     pub(crate) files: Vec<(usize, Side)>,
     pub(crate) labels: Labels,
     pub(crate) times: Vec<f64>,
     pub(crate) groups: Vec<u64>,
     pub(crate) sides: Vec<Option<Side>>,
     pub(crate) suspects: SuspectRows,
-    /// Rows without a target.
     pub(crate) lacking: Vec<u32>,
-    /// The place and the cell of the first row without a time.
+    /// The location and text of the first time cell that cannot be parsed.
     pub(crate) not_a_time: Option<(String, String)>,
-    /// Rows of which the column `split` does not say what they are for.
+    /// Rows whose `split` column names no subset.
     pub(crate) odd_sides: Examples,
-    /// About how many bytes a row takes in a partition.
+    /// The approximate size of a row in a partition.
     pub(crate) row_bytes: usize,
 }
 
-/// Goes through all rows.
+/// Runs the first pass. Reads the rows a second time if the guessed spelling was wrong.
 pub(crate) fn look(spec: &DataSpec, tell: Tell) -> Result<Look, DataError> {
     let stored = spec.stored.as_deref();
     let find = |source: &Source| {
@@ -152,11 +151,11 @@ fn go_through(
 }
 
 impl Notes {
-    /// The rows of each series in the order of time.
+    /// The rows of each series, sorted by time.
     pub(crate) fn series(&self) -> Vec<Vec<u32>> {
         let key = |row: &u32| {
             let at = *row as usize;
-            // The steps of different files are different series.
+            // Rows of different files belong to different series.
             let file = self.files.partition_point(|(first, _)| *first <= at);
             let group = (file, self.groups.get(at).copied().unwrap_or(0));
             (group, self.times.get(at).copied().unwrap_or(f64::from(*row)))
@@ -201,7 +200,7 @@ impl Notes {
     }
 }
 
-/// A number that stands for a group: the same on every machine.
+/// A hash of the group's value that is the same on every machine.
 pub(crate) fn group_of((cell, text): (Cell, &str), parser: &Parser) -> u64 {
     let hash = match cell {
         Cell::Number(_) | Cell::Text => {
@@ -222,7 +221,8 @@ pub(crate) fn side_named(text: &str) -> Option<Side> {
     }
 }
 
-/// `setting` is how the caller's user states a date format.
+/// The error for a time cell that cannot be parsed. `setting` is how the user configures a date
+/// format.
 pub(crate) fn not_a_time(place: &str, found: &str, seen: &Seen, setting: &str) -> DataError {
     let fix = match seen.date_evidence.suggestions() {
         _ if found.is_empty() => "fill it in, or delete the row".to_owned(),
@@ -247,7 +247,7 @@ impl Roles {
             && spec.kinds.get(name) != Some(&KindName::Category)
     }
 
-    /// Finds all columns that the study names; those that are not there are told at once.
+    /// Resolves every column that the study names. All missing ones are reported together.
     fn find(spec: &DataSpec, files: &Files) -> Result<Self, DataError> {
         let names: Vec<&str> = files.heads().iter().map(|head| head.name.as_str()).collect();
         let places: HashMap<&str, usize> = names.iter().copied().zip(0..).collect();

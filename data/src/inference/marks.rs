@@ -8,7 +8,7 @@ use crate::inference::seen::Seen;
 use crate::source::files::Files;
 use std::collections::HashSet;
 
-/// The marks among some numbers: points first, then commas.
+/// The decimal marks that occur in some numbers. Index 0 is the point, index 1 the comma.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Marks {
     certain: [bool; 2],
@@ -25,7 +25,7 @@ impl Marks {
         }
     }
 
-    /// Those of the numeric ones among `columns`.
+    /// The union of the marks of the numeric `columns`.
     pub(crate) fn of_file<'a>(columns: impl Iterator<Item = &'a Seen>) -> Self {
         let mut all = Self::default();
         for marks in columns.filter(|it| it.is_mostly_numbers()).map(|it| it.marks) {
@@ -52,13 +52,14 @@ impl Marks {
         self.ambiguous.contains(&true)
     }
 
-    /// Whether the dialect settles the mark: between commas, no other column makes `1.234` an integer.
+    /// Whether the dialect settles the mark: in a comma-separated file, `1.234` is never an
+    /// integer.
     pub(crate) fn are_plain_points(self, delimiter: Option<char>) -> bool {
         delimiter == Some(',') && self.ambiguous == [true, false]
     }
 
-    /// The convention of a delimiter. Semicolons come with either mark, but hardly with `1,234` for
-    /// thousands.
+    /// The mark that the delimiter implies. Semicolons come with either mark, but rarely with
+    /// `1,234` for thousands.
     pub(crate) fn by_delimiter(self, delimiter: Option<char>) -> Option<char> {
         match delimiter {
             Some(',') => Some('.'),

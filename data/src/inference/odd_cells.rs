@@ -27,7 +27,7 @@ impl Expected {
         matches!(self, Self::Dates | Self::DatesOrNumbers)
     }
 
-    /// Distinct cells that do not fit, and whether these are all.
+    /// The distinct cells of another type, and whether that list is complete.
     fn misfits(self, seen: &Seen) -> (Vec<Example>, bool) {
         let samples = [
             (&seen.first_texts, true),
@@ -66,7 +66,8 @@ impl Expected {
     }
 }
 
-/// `categorical` is the setting that accepts every cell.
+/// Reports the cells that do not have the `expected` type, if any. `categorical` is the setting
+/// that would accept every cell.
 pub(crate) fn odd_cells(seen: &Seen, expected: Expected, categorical: &str) -> Option<Mistake> {
     let (name, what) = (&seen.head.name, if expected.is_date() { "dates" } else { "numbers" });
     let problem = match seen.filled() - expected.fitting(seen) {

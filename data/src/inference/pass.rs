@@ -1,6 +1,5 @@
-//! All rows of a data set, file after file, as often as they are wanted: those of the data itself,
-//! then those of files that are held back. Columns are found by name, so files may order them
-//! differently.
+//! Repeatable passes over all rows of a data set: the main files first, then the holdout files.
+//! Columns are matched by name, so files may order them differently.
 
 use crate::cell::number::{self, other_mark};
 use crate::column_ref::listed;
@@ -11,21 +10,20 @@ use crate::source::files::Files;
 use crate::transform::moment_as_text;
 use std::sync::{Arc, OnceLock};
 
-/// What a row is for.
+/// The subset of the data that a row belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// Models learn from it.
     Training,
-    /// Models are compared by it.
+    /// Ranks the trials.
     Validation,
-    /// The best model is scored by it.
+    /// Scores the best model.
     Test,
 }
 
-/// Hears in each pass how many rows have been read so far.
+/// Called during each pass with the number of rows read so far.
 pub type Tell = Arc<dyn Fn(usize) + Send + Sync>;
 
-/// Files whose rows are all for the same.
+/// Files whose rows all belong to the same subset.
 #[derive(Clone)]
 pub(crate) struct Part {
     pub(crate) files: Files,
@@ -38,9 +36,9 @@ pub(crate) struct Part {
 /// The files of a data set.
 #[derive(Clone)]
 pub(crate) struct AllRows {
-    /// The data itself comes first.
+    /// The main data comes first.
     parts: Vec<Part>,
-    /// The decimal mark of each column of the data itself.
+    /// The decimal mark of each column of the main data.
     pub(crate) marks: Vec<char>,
     tell: Tell,
     /// How many rows the first pass found.
@@ -48,7 +46,7 @@ pub(crate) struct AllRows {
 }
 
 impl AllRows {
-    /// The rows of `data`, and those of files that are held back.
+    /// The rows of `data`, followed by those of the holdout files.
     pub(crate) fn new(data: Files, held_back: Vec<Part>, tell: Tell) -> Self {
         let data = Part { files: data, side: None, marks: Vec::new() };
         Self {
@@ -59,18 +57,18 @@ impl AllRows {
         }
     }
 
-    /// The files of the data itself.
+    /// The files of the main data.
     pub(crate) fn data(&self) -> &Files {
         &self.parts[0].files
     }
 
-    /// The names of files beside the data that have the same bytes.
+    /// The names of the holdout files that are byte-identical to the main data.
     pub(crate) fn copies(&self) -> Vec<&str> {
         let others = self.parts[1..].iter().map(|part| &part.files);
         others.filter(|files| files.is_copy_of(self.data())).map(Files::name).collect()
     }
 
-    /// The data itself, then the held-out files.
+    /// The main data, then the holdout files.
     pub(crate) fn files(&self) -> impl Iterator<Item = &Files> {
         self.parts.iter().map(|part| &part.files)
     }
@@ -79,8 +77,9 @@ impl AllRows {
         self.parts.iter().find(|part| part.side == side).map_or(self.data(), |part| &part.files)
     }
 
-    /// Goes through all rows. `each` is told the number of a chunk's first row, counted through all
-    /// files, and what the rows of that file are for. Images are decoded only if `pixels` says so.
+    /// Makes one pass and returns the row count. `each` receives the index of a chunk's first row,
+    /// counted across all files, and the subset of its file. Images are decoded only if `pixels` is
+    /// set.
     pub(crate) fn go_through(
         &self,
         pixels: bool,
@@ -118,7 +117,7 @@ impl AllRows {
     }
 }
 
-/// Where each column of the data is in another file.
+/// The index in a holdout file of each column of the main data.
 fn places_of(
     heads: &[ColumnHead],
     there: &[ColumnHead],
@@ -139,8 +138,8 @@ fn changed(files: &Files) -> DataError {
     DataError::Changed { path: files.name().to_owned() }
 }
 
-/// Cells of another file as they would stand in the data, if that is a text table. `decimal` is the
-/// decimal mark of the file, if the data has another one.
+/// Converts the cells of a holdout file to the notation of the main data, if that is a text table.
+/// `decimal` is the file's decimal mark, if it differs from the main data's.
 fn as_in_data(cells: &Cells, form: Form, wanted: Form, decimal: Option<char>) -> Cells {
     if let (Cells::Texts(texts), Some(decimal)) = (cells, decimal) {
         return with_other_marks(texts, decimal);
@@ -152,14 +151,14 @@ fn as_in_data(cells: &Cells, form: Form, wanted: Form, decimal: Option<char>) ->
             Form::Flag | Form::Date | Form::Day if number.is_nan() => texts.push(""),
             Form::Flag => texts.push(&(*number != 0.0).to_string()),
             Form::Date | Form::Day => texts.push(&moment_as_text(form, *number)),
-            // Numbers are read the same way wherever they stand.
+            // Numbers need no conversion.
             _ => return cells.clone(),
         }
     }
     Cells::Texts(texts)
 }
 
-/// Numbers with a comma for each point, and the other way round.
+/// Swaps points and commas in the cells that are numbers.
 fn with_other_marks(texts: &Texts, decimal: char) -> Cells {
     let swapped = |letter| if matches!(letter, '.' | ',') { other_mark(letter) } else { letter };
     let mut written = Texts::default();

@@ -1,11 +1,11 @@
-//! Warnings about a data set that can be read, but perhaps not as its owner means it.
+//! Warnings about a data set that can be read, but perhaps not as the user intends.
 
 use crate::inference::look::Look;
 use crate::partition::split::Split;
 use crate::spec::{DataSpec, HeldBack};
 use crate::transform::Transform;
 
-/// Parts that lie beside the data, and that the study does not name.
+/// Warns of test or validation files beside the data that the study does not name.
 pub(crate) fn unused_parts(spec: &DataSpec, look: &Look) -> Option<String> {
     let is_named = |path: &&String| {
         let is_it = |part: &HeldBack| match part {
@@ -21,7 +21,7 @@ pub(crate) fn unused_parts(spec: &DataSpec, look: &Look) -> Option<String> {
         .then(|| format!("not used: {names}; data.test and data.validation may name them"))
 }
 
-/// Labels that no training row has, so that no model can learn them.
+/// Warns of labels that no training row has, so that no model can learn them.
 pub(crate) fn unlearnt(labels: &[String], classes: &[u32], split: &Split) -> Option<String> {
     let mut is_learnt = vec![false; labels.len()];
     for (class, part) in classes.iter().zip(&split.parts) {
@@ -37,7 +37,7 @@ pub(crate) fn unlearnt(labels: &[String], classes: &[u32], split: &Split) -> Opt
     })
 }
 
-/// Labels that only case or a final `.0` tells apart.
+/// Warns of labels that differ only in case or a trailing `.0`.
 pub(crate) fn alike(labels: &[String]) -> Option<String> {
     let mut lower: Vec<(String, &str)> = labels
         .iter()
@@ -51,7 +51,7 @@ pub(crate) fn alike(labels: &[String]) -> Option<String> {
     ))
 }
 
-/// Files to compare models by that are the data itself.
+/// Warns of holdout files that are copies of the training data.
 pub(crate) fn copies(look: &Look) -> impl Iterator<Item = String> {
     let copy = |path: &str| {
         format!("{path} holds the same rows as the data: models are not evaluated on held-out rows")
@@ -75,7 +75,7 @@ pub(crate) fn of_reading(look: &Look) -> Vec<String> {
     remarks
 }
 
-/// Images that have one value in every pixel.
+/// Warns of images whose pixels all have the same value.
 pub(crate) fn blank_images(transform: &Transform) -> Option<String> {
     let image =
         transform.inputs().image.filter(|it| it.deviation == 1.0 && it.mean.fract() == 0.0)?;

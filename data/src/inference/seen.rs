@@ -1,4 +1,4 @@
-//! What the cells of one column look like, over all rows. Counts; decides nothing.
+//! Statistics of one column's cells over all rows. Only counts; the types are inferred elsewhere.
 
 use crate::cell::number::{Mark, Number, are_digits, zero_padded};
 use crate::cell::{Cell, DOTTED_MONTH, Detail, EXACT, Parser, shortened};
@@ -18,14 +18,12 @@ pub(crate) const EXAMPLES: usize = 3;
 /// How many distinct values a message may advise adding to `data.missing`.
 pub(crate) const MARKERS_MAX: usize = 20;
 
-/// Counts of a column.
+/// Statistics of a column.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Seen {
-    /// What the file says of it.
     pub(crate) head: ColumnHead,
-    /// Cells with nothing in them.
     pub(crate) missing: u64,
-    /// Cells of each meaning.
+    /// The number of cells of each type.
     pub(crate) numbers: u64,
     pub(crate) flags: u64,
     pub(crate) dates: u64,
@@ -35,7 +33,7 @@ pub(crate) struct Seen {
     pub(crate) first_flags: Samples,
     pub(crate) first_dates: Samples,
     pub(crate) first_numbers: Samples,
-    /// The first missing cells, and the first of them with a word.
+    /// The first missing cells, and the first non-empty missing-value marker.
     pub(crate) first_missing: Vec<Example>,
     pub(crate) missing_word: Option<String>,
     /// Texts that are numbers but for a leading zero, and how many digits the longest has.
@@ -47,7 +45,7 @@ pub(crate) struct Seen {
     pub(crate) first: f64,
     pub(crate) low: f64,
     pub(crate) high: f64,
-    /// Whether all numbers are whole.
+    /// Whether all numbers are integers.
     pub(crate) is_whole: bool,
     /// Whether each number is one more than the one before.
     pub(crate) counts_rows: bool,
@@ -69,7 +67,7 @@ pub(crate) struct Seen {
     texts_vary: bool,
 }
 
-/// A cell for a message.
+/// A cell and its location, for a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Example {
     pub(crate) place: String,
@@ -117,7 +115,7 @@ impl Styles {
             || !text.bytes().all(|it| (b'+'..=b'9').contains(&it));
     }
 
-    /// Of digits with a sign and a mark at most.
+    /// For text of only digits, with at most a sign and a decimal mark.
     #[inline(always)]
     fn add_plain(&mut self, text: &str, mark: Mark) {
         match text.as_bytes() {
@@ -153,7 +151,6 @@ impl Seen {
         Ok(columns)
     }
 
-    /// Before the first row.
     pub(crate) fn new(head: ColumnHead) -> Self {
         Self {
             head,
@@ -195,7 +192,7 @@ impl Seen {
         self.numbers + self.flags + self.dates + self.texts
     }
 
-    /// Takes in the column's cells of a chunk.
+    /// Adds this column's cells of one chunk.
     pub(crate) fn add(&mut self, cells: &Cells, places: &Places, parser: &Parser) {
         match cells {
             Cells::Texts(texts) => {
@@ -219,7 +216,7 @@ impl Seen {
                     self.add_cell(cell, text, || places.name(row));
                 }
             }
-            // Nothing can be wrong with them but what their reader finds.
+            // Only the image reader can find errors in pixels.
             Cells::Pixels(_) => {}
         }
     }
@@ -332,7 +329,7 @@ impl Seen {
         self.high = self.high.max(number);
     }
 
-    /// Whether all filled cells say the same.
+    /// Whether all non-missing cells have the same value.
     pub(crate) fn is_constant(&self) -> bool {
         match (self.numbers + self.flags, self.dates, self.texts) {
             (0, 0, _) => !self.texts_vary,
@@ -367,7 +364,7 @@ impl Seen {
         self.numbers > 0 && self.is_mostly_numbers_or_codes()
     }
 
-    /// Also if their order is not known.
+    /// Includes dates whose field order is unknown.
     pub(crate) fn is_mostly_dates(&self) -> bool {
         let dates = self.dates + self.date_evidence.unresolved;
         dates > 0 && dates as f64 >= NEARLY_ALL * self.filled() as f64

@@ -1,5 +1,5 @@
-//! Infers how the training data is written from the counts of a pass. A stated setting wins, then
-//! the column's own cells, then the dialect and the other columns.
+//! Infers the notation of the training data from the column statistics. A configured setting wins,
+//! then the column's own cells, then the dialect and the other columns.
 
 use crate::cell::timestamp::TimeUnit;
 use crate::cell::{Notation, Parser, Spelling};
@@ -96,7 +96,7 @@ pub(crate) fn infer(
     (notation, parsers)
 }
 
-/// Inferences about a used column that could be wrong.
+/// Warns of inferences about a used column that could be wrong.
 pub(crate) fn doubts(
     spec: &DataSpec,
     files: &Files,

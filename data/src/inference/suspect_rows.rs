@@ -22,7 +22,7 @@ const TOTALS: [&str; 13] = [
 /// These are also common categories.
 const STATISTICS: [&str; 3] = ["average", "mean", "median"];
 
-/// The label of a summary row that a cell is.
+/// The summary-row label, such as "total", that a cell matches.
 pub(crate) fn summary_label(cell: &str) -> Option<&'static str> {
     if cell.len() < 3 || cell.as_bytes()[1] < b'A' {
         return None;
@@ -67,7 +67,7 @@ impl SuspectRows {
         }
     }
 
-    /// `fix` is how the caller's user turns quoting off.
+    /// Warns of quoted cells that span rows. `fix` is how the user turns quoting off.
     pub(crate) fn swallowed(&self, fix: &str) -> Option<String> {
         let cells = self.swallowed.clone().any()?;
         Some(format!(

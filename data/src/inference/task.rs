@@ -7,10 +7,11 @@ use crate::mistake::{Mistake, counted, grouped};
 use crate::source::format::Format;
 use crate::spec::{DataSpec, TaskKind};
 
-/// Whole numbers are classes if there are at most so many.
+/// An integer target is taken as classes up to this many distinct values.
 const CLASSES_MAX: usize = 100;
 
-/// Texts are labels if there are at most so many, unless the study says that they are.
+/// A text target is taken as labels up to this many distinct values, unless the study sets the
+/// task.
 const LABELS_MAX: usize = 1_000;
 
 /// More integer values than this may well be a count.
@@ -18,7 +19,7 @@ const DOUBTFUL_CLASSES: usize = 10;
 
 const CLASSES: &str = "data.task = \"classification\"";
 
-/// What is learnt, and why.
+/// The task, and the reason that it was chosen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TaskSeen {
     pub(crate) task: TaskKind,
@@ -34,7 +35,7 @@ pub(crate) fn task(
 ) -> Option<TaskSeen> {
     let name = &target.head.name;
     let rows = counted(target.missing, "row has", "rows have");
-    // Among numbers it is no class.
+    // Among numbers, a missing-value marker is unlikely to be a class.
     let kept = target.missing_word.as_ref().filter(|_| 2 * target.texts > target.filled());
     let kept = kept.map(|word| format!("data.present = [{word:?}] makes {word:?} a label"));
     if target.missing > 0 && target.missing <= target.filled() {
@@ -101,7 +102,7 @@ fn is_numeric(target: &Seen, labels: Option<usize>) -> bool {
         && (target.is_mostly_numbers() || 2 * target.numbers > target.filled() && is_varied)
 }
 
-/// A target that was inferred to be classes, and may be a quantity.
+/// Warns of a target that was inferred to be classes but may be a quantity.
 pub(crate) fn doubtful_classes(target: &Seen, look: &Look) -> Option<String> {
     let (name, classes) = (&target.head.name, look.notes.labels.len()?);
     if 2 * Expected::Numbers.fitting(target) <= target.filled() {
@@ -137,7 +138,7 @@ fn too_many_labels(target: &Seen, labels: Option<usize>) -> Mistake {
     )
 }
 
-/// Whole numbers may be classes or values.
+/// Infers the task of a numeric target: integers may be classes or a quantity.
 fn task_of_numbers(target: &Seen, labels: Option<usize>) -> TaskSeen {
     let (low, high) = (target.low, target.high);
     let classes = |why: String| TaskSeen { task: TaskKind::Classification, why };

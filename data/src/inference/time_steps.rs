@@ -8,13 +8,13 @@ use crate::mistake::{counted, grouped};
 /// A step this many times the median is a gap. Months differ by less.
 const GAP: f64 = 1.5;
 
-/// The same where long steps are frequent: weekends and most holidays are shorter.
+/// The threshold if long steps are frequent. Weekends and most holidays stay below it.
 const IRREGULAR_GAP: f64 = 5.0;
 
 pub(crate) struct TimeSteps {
-    /// From and to, the shortest first.
+    /// The start and end of each step, shortest step first.
     steps: Vec<[f64; 2]>,
-    /// Rows at the time of the row before.
+    /// The number of rows with the same time as the previous row.
     repeated: usize,
     rows: usize,
 }
@@ -39,7 +39,7 @@ impl TimeSteps {
         self.steps.get(self.steps.len() / 2).map(length)
     }
 
-    /// `trained` is the median step of the training rows, if these are new ones.
+    /// When predicting, `trained` is the median step of the training rows.
     pub(crate) fn warnings(
         &self,
         name: &str,

@@ -1,5 +1,5 @@
-//! The last pass: writes the partitions, the validation rows and the test rows, each to a file of its
-//! own. Memory is bounded by the buffers, not by the data.
+//! The last pass: writes the training partitions, the validation set and the test set, each to its
+//! own file. Memory use is bounded by the buffers, not by the data.
 
 use crate::error::DataError;
 use crate::inference::labels::NO_LABEL;
@@ -14,37 +14,35 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// Bytes of all buffers together.
+/// The total size of all write buffers.
 const BUFFER_BYTES: usize = 32 << 20;
 
-/// So many files are written in one pass; systems allow some hundreds to be open.
+/// The most files written in one pass; systems limit open files to a few hundred.
 const OPEN_MAX: usize = 500;
 
-/// A part of the data as a file.
+/// A written partition, validation set or test set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartFile {
-    /// Where it is.
     pub path: PathBuf,
     /// BLAKE3 of its bytes.
     pub digest: [u8; 32],
     /// Number of examples.
     pub rows: u64,
-    /// Its size.
     pub bytes: u64,
 }
 
-/// All parts of a data set.
+/// All partition files of a data set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Parts {
     /// The training partitions in order.
     pub partitions: Vec<PartFile>,
-    /// The rows that models are compared by.
+    /// The validation set, which ranks the trials.
     pub validation: PartFile,
-    /// The rows that the best model is scored by, if some are kept for that.
+    /// The test set, if any, which scores the best model.
     pub test: Option<PartFile>,
 }
 
-/// What is cut, and how.
+/// Everything needed to write the partitions.
 pub(crate) struct Cut<'a> {
     pub(crate) look: &'a Look,
     pub(crate) split: &'a Split,
@@ -54,7 +52,7 @@ pub(crate) struct Cut<'a> {
     pub(crate) classes: Option<&'a [u32]>,
 }
 
-/// What the target of a row becomes.
+/// The encoded target of a row.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum TargetOf {
     Class(i32),
@@ -120,14 +118,15 @@ impl Cut<'_> {
             .collect()
     }
 
-    /// The rows of these files have the columns in the place where the transform found them.
+    /// An encoder for the training files, whose columns are at the indices that the transform
+    /// records.
     pub(crate) fn encoder(&self) -> Encoder<'_> {
         Encoder::new(self.transform, |column| {
             (column.place, self.look.parsers[column.place].clone())
         })
     }
 
-    /// What the target of a row becomes; `number` counts through all files.
+    /// The encoded target of a row. `number` is the row's index across all files.
     pub(crate) fn target(&self, number: usize, chunk: &crate::rows::Chunk, row: usize) -> TargetOf {
         if let (Some(classes), Task::Classification { .. }) = (self.classes, &self.problem.task) {
             return match classes[number] {
@@ -184,7 +183,7 @@ fn write_row(
     }
 }
 
-/// Reads a file once more for its digest.
+/// Reads a written file back to compute its digest and size.
 pub(crate) fn described(mut file: File, path: &Path, rows: usize) -> io::Result<PartFile> {
     file.seek(SeekFrom::Start(0))?;
     let (mut hasher, mut piece, mut bytes) = (blake3::Hasher::new(), vec![0; 1 << 16], 0);

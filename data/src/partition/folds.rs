@@ -1,4 +1,4 @@
-//! Cross-validation: which fold each row is in, and the one partition that holds all folds in order.
+//! Cross-validation: assigns rows to folds, and joins the folds into one partition.
 
 use crate::error::DataError;
 use crate::inference::look::Notes;
@@ -16,9 +16,10 @@ use std::ops::Range;
 /// How the rows of a study's only partition are cross-validated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Folds {
-    /// The rows of each block of consecutive rows.
+    /// The size of each block of consecutive rows.
     pub blocks: Vec<usize>,
-    /// Blocks are periods, and a fold trains only on those before its own. The first is in no fold.
+    /// Time-series cross-validation: blocks are periods, and a fold trains only on earlier ones.
+    /// The first block is never validated on.
     pub by_time: bool,
 }
 
@@ -38,13 +39,14 @@ impl Folds {
         (0..held_out.start).chain(held_out.end..end).collect()
     }
 
-    /// How many rows are validated on.
+    /// The total number of validation rows over all folds.
     pub fn rows(&self) -> usize {
         self.validation().map(|rows| rows.len()).sum()
     }
 }
 
-/// The block of each of `rows`, which are in time order or shuffled.
+/// Assigns each of `rows`, which are in time order or shuffled, to a block. Folds are stratified by
+/// class, and keep groups and equal times together.
 pub(super) fn assign(
     spec: &DataSpec,
     folds: u32,
@@ -55,7 +57,7 @@ pub(super) fn assign(
     let by_time = spec.time.is_some();
     let blocks = folds as usize + usize::from(by_time);
     let is_grouped = !notes.groups.is_empty() && !spec.is_series();
-    // What stays together, as places in `rows`.
+    // Each unit lists rows that must stay together, as indices into `rows`.
     let (mut units, mut of_group) = (Vec::<Vec<usize>>::new(), HashMap::new());
     for (at, row) in rows.iter().enumerate() {
         let key = match () {

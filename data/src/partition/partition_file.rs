@@ -3,8 +3,8 @@
 //! channels]` u8; for a series also `windows` `[rows, 2]` i32: the first step of each example, and the
 //! one after its last. What a partition does not have is left out.
 //!
-//! Each tensor is one piece, so rows are written to several places at once, through small buffers:
-//! a file may be larger than memory. Equal rows give equal bytes, whatever file they came from.
+//! Each tensor is contiguous, so rows are written at several offsets through small buffers, and a
+//! file may be larger than memory. Equal rows give equal bytes, whatever their source format.
 
 use crate::partition::partition_reading;
 use crate::partition::{Partition, Target, Width};
@@ -21,39 +21,34 @@ pub(crate) const TARGET: &str = "target";
 pub(crate) const IMAGE: &str = "image";
 pub(crate) const WINDOWS: &str = "windows";
 
-/// Tensors begin at a multiple of this, which vector instructions and graphics cards like.
+/// The tensor data starts at a multiple of this, which suits SIMD instructions and GPUs.
 const ALIGNMENT: usize = 64;
 
 /// Why bytes are not a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PartitionError {
-    /// Not a safetensors file, or a damaged one.
+    /// Not a safetensors file, or a corrupt one.
     #[error("not a partition: {0}")]
     NotAPartition(String),
-    /// Tensors that do not belong together.
+    /// A tensor has the wrong type or shape.
     #[error("a partition whose {tensor} is {found}, expected {expected}")]
     Tensor {
-        /// Its name.
         tensor: &'static str,
         /// Its type and shape.
         found: String,
-        /// What it should be.
         expected: &'static str,
     },
 }
 
-/// What a partition file is like before its rows come.
+/// The tensor shapes of a partition file, known before any row is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Layout {
-    /// How many examples come.
+    /// The number of examples.
     pub(crate) rows: usize,
-    /// How many steps come.
     pub(crate) length: usize,
-    /// Whether examples are windows.
     pub(crate) windows: bool,
     pub(crate) width: Width,
     pub(crate) image: Option<ImageSize>,
-    /// Whether targets are classes.
     pub(crate) classes: bool,
 }
 
@@ -70,7 +65,7 @@ impl Layout {
         }
     }
 
-    /// The tensors in the order of the file: type and shape.
+    /// The name, type and shape of each tensor, in file order.
     fn tensors(&self) -> Vec<(&'static str, Dtype, Vec<usize>)> {
         let length = self.length;
         let target = if self.classes { Dtype::I32 } else { Dtype::F32 };
@@ -88,7 +83,7 @@ impl Layout {
         tensors.into_iter().flatten().collect()
     }
 
-    /// The head of the file, and where each tensor begins.
+    /// The file's header, and the offset of each tensor.
     fn head(&self) -> (Vec<u8>, Vec<(&'static str, u64)>) {
         let (mut infos, mut starts, mut end) = (Vec::new(), Vec::new(), 0);
         for (name, dtype, shape) in self.tensors() {
@@ -109,14 +104,14 @@ impl Layout {
     }
 }
 
-/// Writes the rows of a partition one after the other.
+/// Writes a partition row by row.
 pub(crate) struct PartitionWriter<W> {
     file: W,
     areas: Vec<Area>,
     buffer_bytes: usize,
 }
 
-/// A tensor that is being written: what is not in the file yet, and where it goes.
+/// The buffered bytes of one tensor, and the file offset that they go to.
 struct Area {
     name: &'static str,
     at: u64,
@@ -124,7 +119,7 @@ struct Area {
 }
 
 impl<W: Write + Seek> PartitionWriter<W> {
-    /// Begins a partition; each tensor keeps at most about `buffer_bytes` in memory.
+    /// Writes the header. Each tensor buffers about `buffer_bytes` at most.
     pub(crate) fn new(mut file: W, layout: &Layout, buffer_bytes: usize) -> io::Result<Self> {
         let (head, starts) = layout.head();
         file.write_all(&head)?;
@@ -174,7 +169,7 @@ impl<W: Write + Seek> PartitionWriter<W> {
         Ok(())
     }
 
-    /// Writes what is left, and gives the file back.
+    /// Flushes the buffers and returns the file.
     pub(crate) fn finish(mut self) -> io::Result<W> {
         for area in &mut self.areas {
             area.flush(&mut self.file)?;
@@ -196,8 +191,8 @@ impl Area {
 }
 
 impl Partition {
-    /// The bytes of this partition; the same partition always gives the same. An image is written
-    /// as one row of pixels unless `image` tells its size.
+    /// Serialises the partition deterministically. An image is written as one row of pixels unless
+    /// `image` gives its size.
     pub fn to_bytes(&self, image: Option<ImageSize>) -> Vec<u8> {
         assert!(self.is_whole());
         let flat = ImageSize { height: 1, width: self.width.pixels as u32, channels: 1 };
@@ -225,10 +220,10 @@ impl Partition {
         write().expect("memory can be written").into_inner()
     }
 
-    /// The partition in a file.
+    /// Parses a partition file.
     ///
     /// # Errors
-    /// Anything but a whole partition.
+    /// The bytes are not a complete, consistent partition.
     pub fn from_bytes(mut bytes: &[u8]) -> Result<Self, PartitionError> {
         let length = bytes.len() as u64;
         partition_reading::read(&mut bytes, length, true).map(|(partition, _)| partition)
@@ -244,7 +239,7 @@ mod tests {
         let widths = (0usize..4, 0usize..3, 0usize..5);
         let other = (1usize..4, 1usize..9, any::<bool>(), any::<u32>());
         (widths, other).prop_map(|((numbers, categories, pixels), (steps, rows, classes, from))| {
-            // Without inputs nothing tells the number of steps.
+            // Without any inputs, the number of steps cannot be recovered.
             let numbers = numbers + usize::from(numbers + categories + pixels == 0);
             let length = rows + steps - 1;
             let number = |at: usize| (from ^ at as u32) as f32 + 0.5;

@@ -1,5 +1,5 @@
-//! Reads a partition file from its beginning to its end, once, and holds nothing twice. Rows for
-//! which there is no memory are passed over; where they begin in the file is told instead.
+//! Reads a partition file in one sequential pass, without extra copies. The input tensors can be
+//! skipped to save memory; their offsets are returned instead.
 
 use crate::partition::partition_file::{
     CATEGORIES, IMAGE, NUMBERS, PartitionError, TARGET, WINDOWS,
@@ -9,13 +9,12 @@ use safetensors::Dtype;
 use safetensors::tensor::{Metadata, TensorInfo};
 use std::io::{self, Read};
 
-/// How much is read at once.
 const BUFFER_BYTES: usize = 1 << 18;
 
-/// The longest head of a partition file, which names five tensors.
+/// The size limit of the header, which describes five tensors at most.
 const HEAD_BYTES_MAX: u64 = 1 << 16;
 
-/// Where rows begin in their file, in bytes.
+/// The byte offset of each input tensor in the file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Places {
     pub(crate) numbers: u64,
@@ -23,11 +22,11 @@ pub(crate) struct Places {
     pub(crate) pixels: u64,
 }
 
-/// Reads a file of `length` bytes. Unless `hold` says so, numbers, categories and pixels are passed
-/// over.
+/// Reads a file of `length` bytes. Unless `hold` is set, the numeric, categorical and image tensors
+/// are skipped.
 ///
 /// # Errors
-/// Anything but a whole partition.
+/// The file is not a complete, consistent partition.
 pub(crate) fn read(
     source: &mut dyn Read,
     length: u64,
@@ -79,7 +78,7 @@ pub(crate) fn read(
 
 const TARGET_EXPECTED: &str = "one class (I32) or value (F32) per row";
 
-/// What the file says of its tensors, and where the first one begins.
+/// Reads the tensor metadata, and returns it with the offset of the first tensor.
 fn head(source: &mut dyn Read, length: u64) -> Result<(Metadata, u64), PartitionError> {
     let mut bytes = [0; 8];
     source.read_exact(&mut bytes).map_err(unreadable)?;
@@ -101,7 +100,7 @@ fn head(source: &mut dyn Read, length: u64) -> Result<(Metadata, u64), Partition
     }
 }
 
-/// The next tensor of a file.
+/// Reads the next tensor of a file.
 struct Tensor<'a> {
     info: &'a TensorInfo,
     source: &'a mut dyn Read,
@@ -113,15 +112,15 @@ impl Tensor<'_> {
         self.info.data_offsets.1 - self.info.data_offsets.0
     }
 
-    /// How many values a step has, and how many there are in all; the first axis counts steps.
+    /// The values per step, and the total number of values. The first axis counts steps.
     fn shape(
         &self,
         (name, dtype, expected): (&'static str, Dtype, &'static str),
     ) -> Result<(usize, usize), PartitionError> {
         match self.info.shape.as_slice() {
             [steps, step @ ..] if self.info.dtype == dtype && !step.is_empty() => {
-                // The product of all is no larger than the file, which was checked with the head; but
-                // without steps the rest may be anything.
+                // The header check bounds the product of all axes by the file size. With zero
+                // steps, though, the other axes may be arbitrarily large.
                 let width = step.iter().fold(1, |width: usize, size| width.saturating_mul(*size));
                 Ok((width, steps * width))
             }
@@ -144,7 +143,7 @@ impl Tensor<'_> {
         }
     }
 
-    /// All values, or none if they are not to be held.
+    /// All values, or an empty vector if the tensor is skipped.
     fn rows<T, const SIZE: usize>(
         &mut self,
         convert: impl Fn([u8; SIZE]) -> T,
@@ -187,7 +186,7 @@ fn unreadable(error: io::Error) -> PartitionError {
     PartitionError::NotAPartition(error.to_string())
 }
 
-/// How long all windows are.
+/// The common length of all windows; 1 if there are none.
 fn steps_of(windows: &[i32]) -> Result<usize, PartitionError> {
     let length = |window: &[i32]| window[1].checked_sub(window[0]).filter(|length| *length > 0);
     let Some(first) = windows.chunks_exact(2).next() else { return Ok(1) };

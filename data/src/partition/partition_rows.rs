@@ -1,19 +1,19 @@
-//! The rows of a partition, wherever they lie: in memory, or in a file that is larger than the
-//! memory that there is for it. A model sees no difference.
+//! Access to the rows of a partition, whether they are in memory or in a file too large for it. A
+//! model sees no difference.
 
 use crate::partition::{Partition, Target, Width};
 use std::fmt::Debug;
 use thiserror::Error;
 
-/// Rows that were there when the partition was opened, and cannot be read any more.
+/// Rows that could be read when the partition was opened no longer can.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("rows of the partition cannot be read: {0}")]
 pub struct RowsLost(pub String);
 
-/// What a model is given of a partition. Examples are named by their numbers, from 0 to below
-/// [`PartitionRows::rows`]; any order is fine, the given one is faster if they lie in a file.
+/// A model's view of a partition. Examples are indexed from 0 to below [`PartitionRows::rows`]. Any
+/// order works, but ascending order is faster for a file.
 pub trait PartitionRows: Debug + Send + Sync {
-    /// What each step has.
+    /// The number of inputs in each step.
     fn width(&self) -> Width;
 
     /// Steps of an example; 1 for a table.
@@ -22,28 +22,28 @@ pub trait PartitionRows: Debug + Send + Sync {
     /// The target of each example.
     fn target(&self) -> &Target;
 
-    /// Whether every example has all of its steps.
+    /// Whether the tensor shapes agree and every window is in bounds.
     fn is_whole(&self) -> bool;
 
-    /// Bytes that it takes in memory.
+    /// Its size in memory, in bytes.
     fn memory_bytes(&self) -> usize;
 
-    /// Shows `take` the numbers of each of these examples, the first step first.
+    /// Calls `visit` with the numeric features of each of these examples, in step order.
     ///
     /// # Errors
-    /// The rows are gone.
+    /// The rows can no longer be read.
     fn numbers(&self, examples: &[usize], take: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost>;
 
-    /// As [`PartitionRows::numbers`], of the categories, each counted from 0.
+    /// As [`PartitionRows::numbers`], for the category indices.
     ///
     /// # Errors
-    /// The rows are gone.
+    /// The rows can no longer be read.
     fn categories(&self, examples: &[usize], take: &mut dyn FnMut(&[i32])) -> Result<(), RowsLost>;
 
-    /// As [`PartitionRows::numbers`], of the images.
+    /// As [`PartitionRows::numbers`], for the images.
     ///
     /// # Errors
-    /// The rows are gone.
+    /// The rows can no longer be read.
     fn pixels(&self, examples: &[usize], take: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost>;
 
     /// Number of examples.
@@ -90,7 +90,7 @@ impl PartitionRows for Partition {
 }
 
 impl Partition {
-    /// The steps of an example are neighbours.
+    /// The steps of an example are contiguous, so each example is one slice.
     fn show<T>(&self, all: &[T], width: usize, examples: &[usize], take: &mut dyn FnMut(&[T])) {
         for example in examples {
             take(&all[self.start(*example) * width..][..self.steps * width]);

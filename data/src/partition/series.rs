@@ -1,7 +1,7 @@
-//! Cuts a series: an example is a window of consecutive steps, and its target lies some steps after
-//! the last one. Windows never reach from one group into another.
+//! Partitions a time series: an example is a window of consecutive steps, and its target lies
+//! `horizon` steps after the last one. Windows never cross groups.
 //!
-//! The steps are ordered by time, so the whole series is in memory while it is cut.
+//! The steps must be sorted by time, so the whole series is held in memory.
 
 use crate::error::DataError;
 use crate::partition::cut::{Cut, PartFile, Parts, TargetOf, described, name_of, refused};
@@ -13,7 +13,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
-/// All steps, in the order of the file.
+/// All encoded steps, in file order.
 struct Steps {
     encoded: Encoded,
     targets: Vec<TargetOf>,
@@ -85,7 +85,7 @@ impl Cut<'_> {
         };
         let mut length = 0;
         for rows in groups {
-            // Up to which step of the group this partition has them.
+            // The partition already has the group's steps up to this index.
             let mut known = 0;
             for first in 0..rows.len().saturating_sub(ahead) {
                 let target = rows[first + ahead] as usize;
@@ -109,8 +109,8 @@ impl Cut<'_> {
 }
 
 impl Partition {
-    /// Adds all steps, and a window that ends with each row that has enough rows of its series before
-    /// it, in the order of the file; returns these rows.
+    /// Adds all steps, and a window ending at each row that has enough preceding rows in its
+    /// series. Windows are in file order. Returns the last row of each.
     pub(crate) fn push_windows(&mut self, steps: &Encoded, series: &[Vec<u32>]) -> Vec<u32> {
         let (mut windows, mut length) = (Vec::new(), 0);
         for row in series.iter().flat_map(|rows| rows.iter().enumerate()) {
@@ -126,7 +126,7 @@ impl Partition {
         windows.into_iter().map(|(row, _)| row).collect()
     }
 
-    /// False for a target that is missing: there is nothing to learn.
+    /// Returns false, and adds nothing, if the target is missing.
     fn push_target(&mut self, target: TargetOf) -> bool {
         match (&mut self.target, target) {
             (Target::Classes(all), TargetOf::Class(class)) => all.push(class),

@@ -1,10 +1,10 @@
-//! A seeded shuffle whose result is the same on every machine and for every release.
+//! A seeded Fisher-Yates shuffle whose result is the same on every machine and in every release.
 //! Source: Durstenfeld, "Algorithm 235: Random permutation", CACM 7 (1964).
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-/// The numbers from 0 to `length - 1` in an order that only `seed` decides.
+/// A permutation of `0..length` that depends only on `seed`.
 pub(crate) fn permutation(length: usize, seed: [u8; 32]) -> Vec<u32> {
     let mut random = ChaCha8Rng::from_seed(seed);
     let mut order: Vec<u32> = (0..length as u32).collect();
@@ -14,8 +14,7 @@ pub(crate) fn permutation(length: usize, seed: [u8; 32]) -> Vec<u32> {
     order
 }
 
-/// A uniform number below `bound`. Draws past the last whole multiple of `bound` are thrown
-/// away, so that no result is favoured.
+/// A uniform integer below `bound`. Rejection sampling avoids modulo bias.
 fn below(random: &mut ChaCha8Rng, bound: u64) -> u64 {
     let fair = u64::MAX - u64::MAX % bound;
     loop {

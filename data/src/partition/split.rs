@@ -1,5 +1,6 @@
-//! Says of each row what it is for, and of each training row in which partition it goes. A pure
-//! function of what the first pass noted and of the seed: the same on every machine.
+//! The train/validation/test split: assigns each row to a holdout set or a training partition. The
+//! holdout is stratified by class, or grouped, or takes the latest rows. It is a pure function of
+//! the first pass's row metadata and the seed, so it is the same on every machine.
 
 use crate::error::DataError;
 use crate::inference::look::Notes;
@@ -9,18 +10,19 @@ use crate::partition::shuffle::permutation;
 use crate::spec::{DataSpec, HeldBack};
 use std::collections::HashMap;
 
-/// Unless it is said otherwise there are so many partitions, and more if they would get too large.
+/// The default partition count. There are more if they would exceed [`BYTES_EACH`].
 const PARTITIONS: usize = 8;
 const BYTES_EACH: usize = 128 << 20;
 
-/// Small data has fewer, since each partition costs a checkpoint: one for so many rows, or bytes.
+/// Small data gets fewer partitions, since each costs a checkpoint: one per this many rows or
+/// bytes.
 const ROWS_MIN: usize = 2_000;
 const BYTES_MIN: usize = 1 << 20;
 
-/// Instead of a partition: held back.
+/// Reserved values in [`Split::parts`] for holdout rows.
 pub(crate) const VALIDATION: u32 = u32::MAX;
 pub(crate) const TEST: u32 = u32::MAX - 1;
-/// No target, or of a series too few steps before it: no example.
+/// A row without a target, or with too few preceding steps in its series.
 pub(crate) const NO_EXAMPLE: u32 = u32::MAX - 2;
 
 /// The part of the data that each row belongs to.
@@ -28,14 +30,14 @@ pub(crate) const NO_EXAMPLE: u32 = u32::MAX - 2;
 pub(crate) struct Split {
     /// The partition, [`VALIDATION`], [`TEST`] or [`NO_EXAMPLE`].
     pub(crate) parts: Vec<u32>,
-    /// Rows of each partition.
+    /// The row count of each partition.
     pub(crate) sizes: Vec<usize>,
     pub(crate) validation: usize,
     pub(crate) test: usize,
 }
 
 impl Split {
-    /// Splits the rows; `classes` holds the class of each, if there are classes.
+    /// Splits the rows. For a classification, `classes` has the class of each row.
     pub(crate) fn new(
         spec: &DataSpec,
         notes: &Notes,
@@ -49,7 +51,7 @@ impl Split {
             false => series.as_deref(),
         };
         for (part, side) in [(&spec.test, Side::Test), (&spec.validation, Side::Validation)] {
-            // A file or a column has said it already.
+            // Skip a subset that a file or the split column already defines.
             if let HeldBack::Share(share) = part
                 && *share > 0.0
                 && (side == Side::Test || spec.folds.is_none())
@@ -58,7 +60,7 @@ impl Split {
                 sides.hold_back(side, *share, &order, notes, strata);
             }
         }
-        // The first partition is the earliest stretch of time.
+        // The first partition gets the earliest rows.
         order.reverse();
         let mut split = sides.cut(spec.partitions, notes.row_bytes, &order);
         if let Some(count) = spec.folds {
@@ -84,7 +86,7 @@ impl Split {
         Ok(split)
     }
 
-    /// The same with the last partition as the validation rows.
+    /// A copy in which the last partition is the validation set.
     pub(crate) fn with_last_held_out(&self) -> Self {
         let mut split = self.clone();
         split.validation = split.sizes.pop().unwrap_or(0);
@@ -121,7 +123,8 @@ impl Split {
     }
 }
 
-/// The rows in the order in which they are held back: the latest first, or by chance.
+/// The order in which rows are held out: latest first if there is a time column, otherwise
+/// shuffled.
 fn order(spec: &DataSpec, notes: &Notes) -> Vec<u32> {
     let mut order = permutation(notes.rows, spec.seed);
     if spec.time.is_some() {
@@ -133,7 +136,7 @@ fn order(spec: &DataSpec, notes: &Notes) -> Vec<u32> {
     order
 }
 
-/// The series that each row is of, counted from 0; `None` if rows are no steps of several series.
+/// The index of each row's series; `None` unless the data is a grouped time series.
 fn series(spec: &DataSpec, notes: &Notes) -> Option<Vec<u32>> {
     if !spec.is_series() || notes.groups.is_empty() {
         return None;
@@ -146,18 +149,19 @@ fn series(spec: &DataSpec, notes: &Notes) -> Option<Vec<u32>> {
     Some(notes.groups.iter().map(number).collect())
 }
 
-/// What rows are for.
+/// The subset of each row, while the split is being made.
 struct Sides {
-    /// `None` where that is still open.
+    /// `None` for a row that is not assigned yet.
     sides: Vec<Option<Side>>,
     /// Whether a row is the target of an example.
     is_example: Vec<bool>,
 }
 
 impl Sides {
-    /// What files and the column `split` say.
+    /// The assignment that holdout files and the `split` column define.
     fn given(spec: &DataSpec, notes: &Notes) -> Self {
-        // From the rows to train on a part that nobody named may still be taken.
+        // Rows marked for training stay unassigned, so a holdout set that the data does not define
+        // can be drawn from them.
         let named = |side: &Option<Side>| side.filter(|side| *side != Side::Training);
         let mut sides: Vec<Option<Side>> = notes.sides.iter().map(named).collect();
         sides.resize(notes.rows, None);
@@ -179,8 +183,8 @@ impl Sides {
         self.is_example[row] && self.sides[row].is_none()
     }
 
-    /// Gives `side` its share: of each class or series if there are `strata`, whole groups if there
-    /// are groups and no series.
+    /// Holds out a fraction of the rows as `side`. The holdout is stratified by class or series if
+    /// there are `strata`, and takes whole groups if the data is grouped but not a time series.
     fn hold_back(
         &mut self,
         side: Side,
@@ -209,7 +213,7 @@ impl Sides {
         }
     }
 
-    /// How many rows of each stratum are held back: at least one, but not all.
+    /// How many rows of each stratum to hold out: at least one, but never all.
     fn quotas(&self, strata: &[u32], share: f64) -> Vec<usize> {
         let mut counts: Vec<[usize; 2]> = Vec::new();
         for (row, stratum) in strata.iter().enumerate().filter(|(row, _)| self.is_example[*row]) {
@@ -225,7 +229,8 @@ impl Sides {
         counts.into_iter().map(quota).collect()
     }
 
-    /// Holds back groups, one after the other in the order of their first rows, as long as they fit.
+    /// Holds out whole groups in order of first appearance, each if it still fits. If none fits,
+    /// takes the smallest.
     fn hold_back_groups(&mut self, side: Side, wanted: usize, order: &[u32], groups: &[u64]) {
         let mut sizes: HashMap<u64, usize> = HashMap::new();
         for (row, group) in groups.iter().enumerate() {
@@ -252,7 +257,7 @@ impl Sides {
         }
     }
 
-    /// Cuts the training rows into partitions of nearly equal size.
+    /// Divides the training rows into partitions of nearly equal size.
     fn cut(self, partitions: Option<u32>, row_bytes: usize, order: &[u32]) -> Split {
         let is_training = |row: &usize| {
             self.is_example[*row] && matches!(self.sides[*row], None | Some(Side::Training))

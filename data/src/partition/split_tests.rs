@@ -1,4 +1,5 @@
-//! The split: every row has one place, and what is held back is what the study asks for.
+//! Tests of the split: every row is assigned once, and the holdout sets are what the study asks
+//! for.
 
 use super::*;
 use crate::cell::Notation;
@@ -22,7 +23,7 @@ fn split(notes: &Notes, change: impl Fn(&mut DataSpec)) -> Result<Split, DataErr
     Split::new(&spec, notes, Some(&classes).filter(|classes| !classes.is_empty()).map(|c| &**c))
 }
 
-/// Which rows have this part.
+/// The rows assigned to `part`.
 fn rows_of(split: &Split, part: u32) -> Vec<usize> {
     (0..split.parts.len()).filter(|row| split.parts[*row] == part).collect()
 }
@@ -146,7 +147,7 @@ fn a_group_is_in_one_fold_and_too_few_groups_are_refused() {
 
 #[test]
 fn folds_by_time_are_periods_that_never_part_one_moment() {
-    // The file has the latest rows first, and the earliest moment has half of them.
+    // The file has the latest rows first, and half of the rows share the earliest time.
     let times = (0..24).map(|row| f64::from((12 - row).max(0) / 2)).collect();
     let notes = Notes { times, ..notes(&["a"; 24]) };
     let change = |spec: &mut DataSpec| (spec.folds, spec.time) = (Some(3), Some("t".into()));

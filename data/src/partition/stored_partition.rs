@@ -1,6 +1,6 @@
-//! A partition that stays in its file, and [`open`], which brings one to memory or leaves it there.
-//! Either way its bytes are those of its digest: all are read once when it is opened, and what is
-//! read again later is compared with what was read then.
+//! Opens a partition either into memory or backed by its file. Either way it matches its digest:
+//! the whole file is hashed on opening, and every later read is verified against block hashes taken
+//! then.
 
 use crate::partition::partition_file::PartitionError;
 use crate::partition::partition_reading::{Places, read};
@@ -11,29 +11,29 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use thiserror::Error;
 
-/// Rows are read in pieces of so many bytes, each of which is verified: small enough for a single
-/// row, large enough for the hash to be fast.
+/// Rows are read and verified in blocks of this size: small enough for reading a single row, large
+/// enough for hashing to be fast.
 const PIECE_BYTES: usize = 1 << 14;
 
 /// Why a partition cannot be opened.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The system does not give its bytes.
+    /// An I/O error.
     #[error("{0}")]
     Unreadable(#[from] io::Error),
-    /// It has other bytes than it should have.
+    /// The file is corrupt: it does not match its digest.
     #[error("it is corrupt: its bytes have digest {found}")]
     Damaged {
-        /// BLAKE3 of what is there, in hexadecimal digits.
+        /// The actual BLAKE3 digest, in hexadecimal.
         found: String,
     },
-    /// It has the bytes that it should have, and they are no partition.
+    /// The file matches its digest, but is not a partition.
     #[error(transparent)]
     Partition(#[from] PartitionError),
 }
 
-/// Opens the partition in `file`, whose BLAKE3 must be `digest`. If it is not to be held in memory,
-/// its rows are read from the file whenever they are wanted.
+/// Opens the partition in `file`, whose BLAKE3 must be `digest`. Unless `hold` is set, rows are
+/// read from the file on demand.
 ///
 /// # Errors
 /// See [`OpenError`].
@@ -44,7 +44,8 @@ pub fn open(file: File, digest: [u8; 32], hold: bool) -> Result<Box<dyn Partitio
         bytes.pieces = Some(Pieces::default());
     }
     let read = read(&mut bytes, length, hold);
-    // What follows a mistake counts too: only the digest tells damage from another kind of file.
+    // Hash the rest even after a parse error: only the digest distinguishes corruption from another
+    // kind of file.
     io::copy(&mut bytes, &mut io::sink())?;
     let found = bytes.whole.finalize();
     if found != digest {
@@ -60,7 +61,7 @@ pub fn open(file: File, digest: [u8; 32], hold: bool) -> Result<Box<dyn Partitio
     })
 }
 
-/// Hashes what is read.
+/// Hashes everything that is read through it.
 struct Verified<'a> {
     file: &'a File,
     whole: blake3::Hasher,
@@ -78,12 +79,12 @@ impl Read for Verified<'_> {
     }
 }
 
-/// The hashes of the pieces of a file, as far as it was read.
+/// The hash of each block of a file, as far as it was read.
 #[derive(Default)]
 struct Pieces {
     hashes: Vec<u64>,
     hasher: blake3::Hasher,
-    /// Bytes of the last piece.
+    /// The bytes hashed so far in the current block.
     hashed: usize,
 }
 
@@ -114,25 +115,25 @@ impl Pieces {
     }
 }
 
-/// Enough of a hash to notice damage.
+/// The first 64 bits of a hash, which suffice to detect corruption.
 fn short(hash: &blake3::Hash) -> u64 {
     let (first, _) = hash.as_bytes().split_at(8);
     u64::from_le_bytes(first.try_into().expect("eight bytes"))
 }
 
-/// A partition whose rows lie in its file.
+/// A partition whose input tensors stay in its file.
 #[derive(Debug)]
 struct StoredPartition {
     file: File,
     length: u64,
     pieces: Vec<u64>,
     places: Places,
-    /// Everything else.
+    /// The shapes, windows and targets, with empty input tensors.
     without_rows: Partition,
 }
 
 impl StoredPartition {
-    /// Shows the steps of each example as `SIZE` bytes a value.
+    /// Calls `take` with the steps of each example, decoded at `SIZE` bytes per value.
     fn show<T, const SIZE: usize>(
         &self,
         (begin, width): (u64, usize),
@@ -152,7 +153,7 @@ impl StoredPartition {
         Ok(())
     }
 
-    /// Reads and verifies these pieces.
+    /// Reads and verifies `count` blocks, starting at `first`.
     fn read(&self, first: usize, count: usize, into: &mut Vec<u8>) -> Result<(), RowsLost> {
         let from = (first * PIECE_BYTES) as u64;
         let bytes = self.length.saturating_sub(from).min((count * PIECE_BYTES) as u64);
@@ -167,7 +168,7 @@ impl StoredPartition {
     }
 }
 
-/// The stretch of a file that was read last: neighbours are often in the same pieces.
+/// The blocks that were read last. Neighbouring examples often share them.
 #[derive(Default)]
 struct Stretch {
     first: usize,
@@ -176,12 +177,12 @@ struct Stretch {
 }
 
 impl Stretch {
-    /// `length` bytes of the file from `from` on.
+    /// `length` bytes of the file, starting at offset `from`.
     fn of(&mut self, file: &StoredPartition, from: u64, length: usize) -> Result<&[u8], RowsLost> {
         let from = from as usize;
         let (first, end) = (from / PIECE_BYTES, (from + length).div_ceil(PIECE_BYTES));
         if first < self.first || end > self.first + self.count {
-            // Until it is read, nothing of it counts.
+            // Invalidate first, in case the read fails.
             self.count = 0;
             file.read(first, end - first, &mut self.bytes)?;
             (self.first, self.count) = (first, end - first);
@@ -204,7 +205,7 @@ impl PartitionRows for StoredPartition {
     }
 
     fn is_whole(&self) -> bool {
-        // It would not have been opened.
+        // Checked when the file was opened.
         true
     }
 
@@ -233,7 +234,7 @@ mod tests {
     use super::*;
     use std::io::{Seek, SeekFrom, Write};
 
-    /// Windows of three steps with numbers, categories and pixels, over several pieces.
+    /// Windows of three steps with numbers, categories and pixels, spanning several blocks.
     fn partition() -> Partition {
         let (rows, steps) = (900, 3);
         let length = rows + steps - 1;

@@ -1,4 +1,5 @@
-//! The type of a raw column. A column without types is text unless every cell reads as one other type.
+//! Infers the type of a raw column. An untyped column is text unless all its cells parse as one
+//! other type.
 
 use super::Kind;
 use super::records::{Cell, FLOAT, float};
@@ -8,7 +9,7 @@ use std::borrow::Cow;
 /// Missing values among numbers. In text they stay as they are.
 const MISSING: [&str; 7] = ["", "NA", "N/A", "NaN", "nan", "null", "NULL"];
 
-/// What an untyped cell stands for, if it is not text. `007` and `+1` are text, as in JSON.
+/// Parses an untyped cell; `None` if it is text. `007` and `+1` are text, as in JSON.
 fn parsed(text: &str) -> Option<Value> {
     match text.trim() {
         text if MISSING.contains(&text) => Some(Value::Null),
@@ -42,7 +43,7 @@ fn fits_float(value: &Value) -> bool {
     number(value).is_some() && !is_large
 }
 
-/// A cell as a column of this type holds it; `None` if it cannot.
+/// Converts a cell to a column type; `None` if it does not fit.
 pub(super) fn typed(cell: &Cell, kind: Kind) -> Option<Cow<'_, Value>> {
     let value = match cell {
         Cell::Untyped(text) if kind == Kind::Text => return Some(Cow::Owned(text.as_str().into())),

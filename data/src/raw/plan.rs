@@ -25,18 +25,17 @@ const INFERRED_LABELS_MAX: usize = 1_000;
 /// Likewise, one with more distinct integers is a quantity.
 const INFERRED_INTEGERS_MAX: usize = 100;
 
-/// A raw table that was read.
+/// An analysed raw table, ready to be partitioned.
 pub struct RawPlan {
     rows: AllRows,
     split: Split,
     /// The class of each row.
     classes: Option<Vec<u32>>,
     missing: Vec<u64>,
-    /// Its columns.
     pub schema: Schema,
     /// Its task; [`Task::Own`] unless it has one target of classes or numbers.
     pub problem: Problem,
-    /// What its owner may not expect, a sentence each.
+    /// Warnings, one sentence each.
     pub remarks: Vec<String>,
 }
 
@@ -235,7 +234,7 @@ impl RawPlan {
         Ok(Self { rows, split, classes, missing, schema, problem, remarks })
     }
 
-    /// Where the rows are, and how they are written.
+    /// A description of the files and their format.
     pub fn source(&self) -> String {
         let files = self.rows.tables[0].1.files();
         format!("{}: {files}", files.name())
@@ -251,7 +250,7 @@ impl RawPlan {
         self.split.sizes.len()
     }
 
-    /// The columns that a class gets.
+    /// The columns that a model class receives.
     pub fn columns(&self) -> Vec<ColumnSummary> {
         let summary = |(column, missing): (&Column, &u64)| {
             let holds = match column.kind {
@@ -332,7 +331,7 @@ impl Labels {
         Self { column: column.filter(is_scalar), codes: HashMap::new(), rows: Vec::new() }
     }
 
-    /// Whether the row has a target.
+    /// Adds a row, and returns whether it has a target.
     fn add(&mut self, cells: &[Cell]) -> bool {
         let Some((at, kind)) = self.column else { return true };
         let label = match typed(&cells[at], kind).as_deref() {

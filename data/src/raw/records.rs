@@ -57,7 +57,7 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// Takes a row: its place, the names of its columns, and its cells. Returns whether to read on.
+/// Receives a row's location, column names and cells. Returns whether to continue.
 type Each<'a> = dyn FnMut(Place<'_>, &[String], Vec<Cell>) -> Result<bool, DataError> + 'a;
 
 /// The files of one table.
@@ -109,7 +109,8 @@ impl Table {
         Ok(all)
     }
 
-    /// Passes on the `wanted` cells of each row. A key that only some JSON objects have is null in the others.
+    /// Visits the `wanted` cells of each row. A key that only some JSON objects have is null in the
+    /// others.
     pub(super) fn read(
         &self,
         wanted: &[String],

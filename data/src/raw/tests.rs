@@ -3,7 +3,7 @@ use crate::HeldBack;
 use std::fs;
 use std::sync::Arc;
 
-/// The plan of a table that is also its own validation set, and the rows of that.
+/// Plans a table that is also its own validation set, and returns the validation rows.
 fn read(name: &str, text: &str, raw: &RawSpec) -> Result<(RawPlan, Vec<String>), DataError> {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join(name), text).unwrap();

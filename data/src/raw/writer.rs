@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
 
-/// All partitions together buffer so much, so that no file has to stay open.
+/// The total buffer size of all partitions. Buffering means that no file has to stay open.
 const BUFFER_BYTES: usize = 32 << 20;
 
 pub(super) fn header(schema: &Schema) -> Vec<u8> {

@@ -2,18 +2,18 @@
 
 use crate::rows::{CHUNK_CELLS, ColumnHead, Form};
 
-/// The memory that the images of a chunk take: enough of them to keep every processor busy.
+/// The target size of a chunk's images: enough to keep every core busy.
 const IMAGE_BYTES: usize = 4 << 20;
 const IMAGES_MIN: usize = 16;
 
-/// The text of a chunk, where cells are long.
+/// The limit on a chunk's text, for long cells.
 pub(crate) const CHUNK_BYTES: usize = 32 << 20;
 
 /// Wide tables get this many rows, within this many cells, so that work per column is amortised.
 const WIDE_ROWS: usize = 16;
 const WIDE_CELLS: usize = 1 << 21;
 
-/// As many rows as a chunk should have; at least one.
+/// The number of rows per chunk; at least one.
 pub(crate) fn chunk_rows(heads: &[ColumnHead]) -> usize {
     let images = heads.iter().map(|head| match head.form {
         Form::Image(size) => (IMAGE_BYTES / size.bytes().max(1)).max(IMAGES_MIN),

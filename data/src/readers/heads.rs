@@ -1,18 +1,18 @@
-//! Names for columns, each its own.
+//! Makes column names unique, and matches columns between files by name.
 
 use crate::cell::folded;
 use crate::error::DataError;
 use crate::rows::{ColumnHead, Form};
 use std::collections::{HashMap, HashSet};
 
-/// More columns than any of the model families takes in memory.
+/// More columns than any model family can hold in memory.
 pub(crate) const COLUMNS_MAX: usize = 1_000_000;
 
-/// The heads of the columns of `path`; an empty name becomes `column_N`, and the second `a` is `a_2`,
-/// as a prediction finds columns by their names.
+/// The column headers of `path`. An empty name becomes `column_N` and a second `a` becomes `a_2`,
+/// because prediction finds columns by name.
 ///
 /// # Errors
-/// Names that are cells, as two are the same and most are numbers. Too many columns.
+/// The names look like data (two are equal and most are numbers), or there are too many columns.
 pub(crate) fn of<'a>(
     path: &str,
     columns: impl Iterator<Item = (&'a str, Form)>,
@@ -29,7 +29,7 @@ pub(crate) fn of<'a>(
     let numbers = heads.iter().filter(|head| head.name.parse::<f64>().is_ok()).count();
     let is_header = 2 * numbers < heads.len();
     let mut taken: HashSet<String> = heads.iter().map(|head| head.name.clone()).collect();
-    // Of each name its first column, and how many have it.
+    // For each name, its first column and how many columns have it.
     let mut known: HashMap<String, (usize, usize)> = HashMap::with_capacity(heads.len());
     for (second, head) in heads.iter_mut().enumerate() {
         let Some((first, count)) = known.get_mut(&head.name) else {
@@ -58,7 +58,8 @@ pub(crate) fn unnamed(number: usize) -> String {
 /// Finds the columns of one file by the names that they have in another.
 pub(crate) struct Index<'a> {
     exact: HashMap<&'a str, usize>,
-    /// Columns that no wanted name matches exactly; `None` if several differ only in case.
+    /// Case-folded names of the columns that no requested name matches exactly; `None` if several
+    /// differ only in case.
     loose: HashMap<String, Option<usize>>,
 }
 
@@ -72,7 +73,7 @@ impl<'a> Index<'a> {
         Self { exact: heads.iter().map(|head| &*head.name).zip(0..).collect(), loose }
     }
 
-    /// A column that differs from the present column `name` only in case.
+    /// Another column whose name differs from the existing column `name` only in case.
     pub(crate) fn twin(&self, name: &str) -> Option<usize> {
         self.exact.get(name).and(*self.loose.get(&folded(name))?)
     }

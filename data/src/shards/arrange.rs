@@ -1,22 +1,24 @@
-//! Which shards are held out, and which form each partition. Depends only on their order and the seed.
+//! Assigns shards to the holdout sets and the training partitions. Depends only on their order and
+//! the seed.
 
 use crate::error::DataError;
 use crate::partition::shuffle::permutation;
 use crate::spec::{DataSpec, HeldBack};
 
-/// Shards by their use.
+/// Shards, divided into training partitions and holdout sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Arranged<T> {
-    /// By partition.
+    /// The training shards of each partition.
     pub partitions: Vec<Vec<T>>,
     /// At least one.
     pub validation: Vec<T>,
-    /// Perhaps none.
+    /// May be empty.
     pub test: Vec<T>,
 }
 
 impl<T> Arranged<T> {
-    /// `validation` and `test` are the shards of their own patterns. A fraction is taken from `shards`.
+    /// `validation` and `test` are the shards that their own patterns match. A holdout fraction is
+    /// drawn from `shards`.
     ///
     /// # Errors
     /// Too few shards.
@@ -68,7 +70,7 @@ impl<T> Arranged<T> {
     /// The same arrangement of other values.
     ///
     /// # Errors
-    /// The first of `change`.
+    /// The first error that `change` returns.
     pub fn try_map<U, E>(
         &self,
         mut change: impl FnMut(&T) -> Result<U, E>,

@@ -20,7 +20,7 @@ pub(super) fn split(pattern: &str) -> (&str, &str) {
     pattern.split_at(pattern[..fixed].rfind('/').map_or(0, |slash| slash + 1))
 }
 
-/// What one pair of braces stands for; `None` if they are ordinary characters.
+/// Expands one pair of braces; `None` if they are literal characters.
 fn choices(inside: &str) -> Option<Vec<String>> {
     if inside.contains(',') {
         return Some(inside.split(',').map(str::to_owned).collect());
@@ -32,7 +32,7 @@ fn choices(inside: &str) -> Option<Vec<String>> {
     Some(numbers.map(|number| format!("{number:0width$}")).collect())
 }
 
-/// The patterns without braces that `pattern` stands for.
+/// Brace expansion: the patterns without braces that `pattern` stands for.
 pub(super) fn alternatives(pattern: &str) -> Result<Vec<String>, String> {
     let (mut all, mut rest) = (vec![String::new()], pattern);
     while let Some((before, (inside, after))) =

@@ -10,10 +10,10 @@ use std::fs::File;
 use std::io::{self, BufReader, ErrorKind};
 use std::sync::Arc;
 
-/// More than anybody names.
+/// Far more than a data archive has.
 const MEMBERS_MAX: usize = 10_000;
 
-/// A file in an archive: its name, where it is, and how it is packed.
+/// A file in an archive: its name, position and compression method.
 type Entry = (String, ZipArchiveEntryWayfinder, CompressionMethod);
 
 fn open(file: File) -> io::Result<(ZipArchive<FileReader>, Vec<Entry>)> {

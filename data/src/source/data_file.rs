@@ -1,4 +1,4 @@
-//! One file that exists on this machine, wherever it came from. Never opens it.
+//! A local data file, whether it was there, downloaded or extracted. Does not open it.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,21 +8,20 @@ use tempfile::{NamedTempFile, TempPath};
 /// A file that may be opened as often as needed.
 #[derive(Debug, Clone)]
 pub(crate) struct DataFile {
-    /// How people know it, for messages.
+    /// Its name in messages.
     pub(crate) name: Arc<str>,
-    /// Where it lies.
     pub(crate) path: PathBuf,
-    /// Files with other columns of the same rows: the labels of images, say.
+    /// Files with other columns of the same rows, such as the labels of images.
     pub(crate) beside: Vec<DataFile>,
-    /// Which arrays of the file are meant: `test` of `mnist.npz#test`.
+    /// The selected arrays of the file: `test` in `mnist.npz#test`.
     pub(crate) part: Option<Arc<str>>,
-    /// What is read in its place: its text in UTF-8, or its sheet as CSV.
+    /// A converted copy that is read instead: its text in UTF-8, or its sheet as CSV.
     pub(crate) content: Option<Arc<TempPath>>,
     /// Guesses that were made to open it.
     pub(crate) warnings: Vec<String>,
     /// What readers have skipped, the same in every pass.
     pub(crate) skipped: Arc<Mutex<BTreeSet<String>>>,
-    /// Removes a temporary file once nobody needs it any more.
+    /// Deletes a temporary file when the last clone is dropped.
     pub(crate) _temporary: Option<Arc<TempPath>>,
 }
 
@@ -46,7 +45,7 @@ impl DataFile {
         }
     }
 
-    /// A file that goes when the last of its clones does.
+    /// A file that is deleted when its last clone is dropped.
     pub(crate) fn temporary(name: &str, path: Arc<TempPath>) -> Self {
         Self { _temporary: Some(path.clone()), ..Self::named(name, path.to_path_buf()) }
     }
@@ -68,13 +67,13 @@ impl DataFile {
         self.skipped.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Its last name, in small letters: `x_train.npy`.
+    /// Its file name in lower case: `x_train.npy`.
     pub(crate) fn file_name(&self) -> String {
         let name = self.path.file_name().unwrap_or_default();
         name.to_string_lossy().to_ascii_lowercase()
     }
 
-    /// What it takes on the disk, with the files beside it; 0 if nobody knows.
+    /// Its size on disk, including its companion files; 0 if unknown.
     pub(crate) fn bytes(&self) -> u64 {
         let own = self.path.metadata().map_or(0, |metadata| metadata.len());
         own + self.beside.iter().map(DataFile::bytes).sum::<u64>()

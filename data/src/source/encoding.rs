@@ -1,5 +1,5 @@
-//! Brings a text file to UTF-8. A byte order mark decides, then valid UTF-8, then the stated
-//! encoding; only then is a code page guessed, with a warning. No byte is ever replaced.
+//! Transcodes a text file to UTF-8. A byte order mark decides, then valid UTF-8, then the
+//! configured encoding; only then is a code page guessed, with a warning. No byte is ever replaced.
 
 use crate::cell::shortened;
 use crate::error::DataError;
@@ -171,7 +171,7 @@ fn guess(sample: &[u8], expected: &[&str]) -> &'static Encoding {
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(sample, false);
     let detected = detector.guess(None, Utf8Detection::Deny);
-    // Of equals, the last wins.
+    // On a tie, the last wins.
     CODE_PAGES
         .into_iter()
         .rev()

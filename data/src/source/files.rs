@@ -1,5 +1,5 @@
-//! The files of one table, as often as they are read. Knows which reader opens them, never what
-//! a cell means.
+//! The files of one table, which can be read any number of times. Opens the right reader for them,
+//! but does not interpret cells.
 
 use crate::error::DataError;
 use crate::mistake::counted;
@@ -25,44 +25,40 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Files with the same columns, and all that was noticed about them.
+/// Files with the same columns, and what was detected about them.
 #[derive(Debug, Clone)]
 pub struct Files {
     files: Arc<[DataFile]>,
     pub(crate) reading: Reading,
     legacy: bool,
     confined_to: Option<Arc<Path>>,
-    /// Columns of paths to images, which are read in their place.
+    /// Columns of image paths, which are replaced with the images.
     images: Arc<[(String, Survey)]>,
     /// Columns of a Parquet file that hold images.
     encoded: Arc<[(String, Survey)]>,
     heads: Arc<[ColumnHead]>,
     left_out: Arc<[String]>,
-    /// Paths of other parts of the data that lie beside it, as people would name them.
+    /// The paths of holdout files found beside the data, as the user would write them.
     pub(crate) others: Arc<[String]>,
 }
 
-/// How the files are read.
+/// The format of the files, with what its reader needs.
 #[derive(Debug, Clone)]
 pub(crate) enum Reading {
-    /// Each in its dialect.
+    /// The dialect of each file.
     Csv(Arc<[Dialect]>),
-    /// The same, from sheets that were converted.
+    /// The dialect of each sheet, after conversion to CSV.
     Xlsx(Arc<[Dialect]>),
-    /// By its own schema.
     Parquet,
-    /// With these keys.
+    /// The keys of all objects.
     JsonLines(Arc<Keys>),
-    /// By the headers of the arrays.
     Numpy,
-    /// With the labels beside the images.
     Idx,
-    /// With each image in a file of its own.
     Images(Arc<Album>),
 }
 
 impl Files {
-    /// Refuses files that have other columns than the first.
+    /// Rejects files whose columns differ from the first's.
     pub(crate) fn new(
         files: Vec<DataFile>,
         reading: Reading,
@@ -121,7 +117,7 @@ impl Files {
         Ok(files)
     }
 
-    /// The same files, with empty rows and totals.
+    /// The same files, keeping empty rows and totals.
     pub(crate) fn with_all_rows(mut self) -> Self {
         if let Reading::Csv(dialects) | Reading::Xlsx(dialects) = &mut self.reading {
             *dialects = dialects.iter().map(|it| Dialect { keeps_all_rows: true, ..*it }).collect();
@@ -142,7 +138,7 @@ impl Files {
         at_most_ten(self.files.iter().flat_map(DataFile::skipped))
     }
 
-    /// What was guessed to read them.
+    /// Warnings about what was guessed in order to read the files.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let of_images = self.survey().into_iter().flat_map(|it| &it.warnings);
         let row_names = self.dialect().filter(|it| it.row_names).map(|_| {
@@ -160,12 +156,12 @@ impl Files {
         self.left_out = self.left_out.iter().cloned().chain([what]).collect();
     }
 
-    /// Whether numbers were written with a point by our own reader.
+    /// Whether the format has typed numbers, which our reader writes with a decimal point.
     pub(crate) fn has_typed_numbers(&self) -> bool {
         matches!(self.reading, Reading::JsonLines(_) | Reading::Xlsx(_))
     }
 
-    /// The same files, of which `others` are other parts.
+    /// Records the holdout files found beside these.
     pub(crate) fn beside(self, others: Arc<[String]>) -> Self {
         Self { others, ..self }
     }
@@ -219,7 +215,7 @@ impl Files {
         }
     }
 
-    /// How the rows are written.
+    /// The file format.
     pub fn format(&self) -> Format {
         match self.reading {
             Reading::Csv(_) => Format::Csv,
@@ -237,7 +233,7 @@ impl Files {
         self.dialect().map(|dialect| dialect.header)
     }
 
-    /// What stands between cells; `None` where a format has no delimiter.
+    /// The delimiter; `None` if the format has none.
     pub fn delimiter(&self) -> Option<char> {
         self.dialect()
             .filter(|_| self.format() == Format::Csv)
@@ -251,7 +247,7 @@ impl Files {
         }
     }
 
-    /// What people call the data.
+    /// The name of the data in messages.
     pub fn name(&self) -> &str {
         &self.files[0].name
     }
@@ -272,7 +268,7 @@ impl Files {
             && digest(self).is_some_and(|it| Some(it) == digest(others))
     }
 
-    /// How many files there are.
+    /// The number of files.
     pub fn count(&self) -> usize {
         match &self.reading {
             Reading::Images(album) => album.images.len(),
@@ -280,7 +276,7 @@ impl Files {
         }
     }
 
-    /// What all files take on the disk.
+    /// The total size on disk.
     pub fn bytes(&self) -> u64 {
         match &self.reading {
             Reading::Images(album) => album.bytes(),
@@ -288,15 +284,14 @@ impl Files {
         }
     }
 
-    /// The column that is to be predicted by the nature of the data, if there is one: of images and
-    /// arrays that with the name of a target, such as `label` or `y`.
+    /// The default target of images and arrays: a column with a name such as `label` or `y`.
     pub fn natural_target(&self) -> Option<&str> {
         let is_natural = self.format() == Format::Numpy || self.image_size().is_some();
         let target = self.heads.iter().find(|head| numpy::is_target(&head.name));
         target.filter(|_| is_natural).map(|head| head.name.as_str())
     }
 
-    /// The size that images are given; `None` if there are none.
+    /// The size that images are resized to; `None` if there are none.
     pub fn image_size(&self) -> Option<ImageSize> {
         self.heads.iter().find_map(|head| match head.form {
             Form::Image(size) => Some(size),
@@ -354,7 +349,7 @@ impl Files {
         Ok(self)
     }
 
-    /// Columns that cannot stand in a table, each with the reason: `tags (a list)`.
+    /// The excluded columns, each with the reason: `tags (a list)`.
     pub fn left_out(&self) -> &[String] {
         &self.left_out
     }
@@ -368,12 +363,12 @@ pub(crate) fn at_most_ten(mut lines: impl Iterator<Item = String>) -> Vec<String
     shown
 }
 
-/// What the paths in a table are relative to.
+/// The folder that the paths in a table are relative to.
 fn folder(file: &DataFile) -> &Path {
     file.path.parent().unwrap_or(Path::new(""))
 }
 
-/// What was noticed: `CSV, delimiter ';', no header`.
+/// Describes the detected format: `CSV, delimiter ';', no header`.
 impl fmt::Display for Files {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.format())?;

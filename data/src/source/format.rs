@@ -1,4 +1,4 @@
-//! The formats of data files, and how a file shows which one it has. Never reads rows.
+//! The formats of data files, and their detection by magic bytes.
 
 use crate::error::DataError;
 use crate::readers::images::picture::is_picture;
@@ -7,7 +7,7 @@ use crate::source::input::{Input, read_error};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// How the rows of a file are written.
+/// The format of a data file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
@@ -15,12 +15,12 @@ pub enum Format {
     Csv,
     /// Apache Parquet.
     Parquet,
-    /// A JSON object a line.
+    /// One JSON object per line.
     #[serde(rename = "jsonl")]
     JsonLines,
-    /// Arrays of NumPy, one (`.npy`) or several (`.npz`).
+    /// NumPy arrays, one (`.npy`) or several (`.npz`).
     Numpy,
-    /// The files of MNIST.
+    /// The IDX files of MNIST.
     Idx,
     /// PNG and JPEG files, in a folder for each class.
     Images,
@@ -29,7 +29,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// All formats, each with the word for it in study files.
+    /// All formats, each with its name in study files.
     pub const WORDS: [(&str, Format); 7] = [
         ("csv", Format::Csv),
         ("parquet", Format::Parquet),
@@ -40,10 +40,11 @@ impl Format {
         ("xlsx", Format::Xlsx),
     ];
 
-    /// The format of an existing file, by its first bytes. A broken image has only its name.
+    /// Detects the format by the file's first bytes. Images are also detected by name, since they
+    /// may be corrupt.
     ///
     /// # Errors
-    /// A format that is known and not read here.
+    /// The format is recognised but unsupported.
     pub(crate) fn notice(file: &DataFile) -> Result<Self, DataError> {
         if is_picture(&file.name) {
             return Ok(Format::Images);
@@ -73,7 +74,7 @@ impl Format {
         }
     }
 
-    /// Whether a name ends as those of data files do, packed or not.
+    /// Whether a name has the extension of a data file, compressed or not.
     pub(crate) fn is_data(name: &str) -> bool {
         let name = name.to_ascii_lowercase();
         let packed = [".gz", ".zst", ".zstd"].iter().find_map(|end| name.strip_suffix(end));
@@ -99,7 +100,7 @@ impl fmt::Display for Format {
 const ENDS: [&str; 10] =
     [".csv", ".tsv", ".tab", ".txt", ".parquet", ".jsonl", ".ndjson", ".json", ".npy", ".npz"];
 
-/// What files of a format start with.
+/// The magic bytes of the supported formats.
 const MARKS: [(&[u8], Format); 5] = [
     (b"PAR1", Format::Parquet),
     (b"\x93NUMPY", Format::Numpy),
@@ -108,7 +109,8 @@ const MARKS: [(&[u8], Format); 5] = [
     (b"\xff\xd8\xff", Format::Images),
 ];
 
-/// What files start with that people have and that are not read here.
+/// The magic bytes of common unsupported formats, each with its description and what to use
+/// instead.
 const FOREIGN: [(&[u8], &str, &str); 15] = [
     (
         b"\xd0\xcf\x11\xe0",

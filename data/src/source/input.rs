@@ -1,5 +1,4 @@
-//! Opens a data file, plain or packed, and says in plain words why it cannot.
-//! Never looks at what the bytes mean.
+//! Opens a data file, decompressing it if necessary, and turns I/O errors into [`DataError`]s.
 
 use crate::error::DataError;
 use crate::source::data_file::DataFile;
@@ -10,7 +9,7 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Seek};
 
 const BUFFER_BYTES: usize = 1 << 16;
 
-/// How a file is packed, noticed by its first bytes, whatever its name says.
+/// A file's compression, detected by its magic bytes regardless of its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Packing {
     Plain,
@@ -29,11 +28,10 @@ impl Packing {
     }
 }
 
-/// An open file, unpacked on the fly.
+/// An open file, decompressed on the fly.
 pub(crate) struct Input {
-    /// How the file is packed: errors may stem from the decoder.
+    /// Needed to attribute errors to the decoder.
     pub(crate) packing: Packing,
-    /// The bytes.
     pub(crate) bytes: Box<dyn BufRead>,
 }
 
@@ -41,7 +39,7 @@ impl Input {
     /// Opens `file`.
     ///
     /// # Errors
-    /// Missing, not a file, not permitted, or any other refusal of the operating system.
+    /// The path is missing, is not a regular file, or cannot be opened.
     pub(crate) fn open(file: &DataFile) -> Result<Self, DataError> {
         let mut plain = BufReader::with_capacity(BUFFER_BYTES, open(file)?);
         let start = plain.fill_buf().map_err(|error| refused(&file.name, error))?;
@@ -61,9 +59,9 @@ impl Input {
     }
 }
 
-/// Opens `file` as it lies on the disk.
+/// Opens `file` without decompressing it.
 pub(crate) fn open(file: &DataFile) -> Result<File, DataError> {
-    // Asked before it is opened: opening a pipe waits for somebody to write.
+    // Check the type first: opening a pipe blocks until it has a writer.
     let kind = file.path.metadata().map_err(|error| refused(&file.name, error))?.file_type();
     if !kind.is_file() {
         let kind = if kind.is_dir() { "a folder" } else { "a pipe or a device" };
@@ -72,7 +70,7 @@ pub(crate) fn open(file: &DataFile) -> Result<File, DataError> {
     File::open(file.content_path()).map_err(|error| refused(&file.name, error))
 }
 
-/// Opens `file` to be read in any order: if it is packed, a temporary file with what is in it.
+/// Opens `file` for random access. A compressed file is decompressed to a temporary one.
 pub(crate) fn open_in_any_order(file: &DataFile) -> Result<File, DataError> {
     let Input { packing, mut bytes } = Input::open(file)?;
     if packing == Packing::Plain {
@@ -87,7 +85,7 @@ pub(crate) fn open_in_any_order(file: &DataFile) -> Result<File, DataError> {
     unpack().map_err(|error| read_error(&file.name, packing, error))
 }
 
-/// What is wrong with a file that breaks off or contradicts itself, unless the disk has failed.
+/// The error for a truncated or corrupt file, unless `source` comes from the operating system.
 pub(crate) fn damaged(path: &str, format: Format, source: io::Error) -> DataError {
     let path = path.to_owned();
     if source.raw_os_error().is_some() {
@@ -100,7 +98,7 @@ pub(crate) fn damaged(path: &str, format: Format, source: io::Error) -> DataErro
     DataError::Damaged { path, format, reason }
 }
 
-/// Tells the disk's errors, which carry a number of the operating system, from the decoder's.
+/// Distinguishes disk errors, which carry an OS error code, from decompression errors.
 pub(crate) fn read_error(path: &str, packing: Packing, source: io::Error) -> DataError {
     let path = path.to_owned();
     match packing {
@@ -111,7 +109,7 @@ pub(crate) fn read_error(path: &str, packing: Packing, source: io::Error) -> Dat
     }
 }
 
-/// What the operating system says about a path that it does not open.
+/// The error for a path that the operating system cannot open.
 pub(crate) fn refused(path: &str, source: io::Error) -> DataError {
     let path = path.to_owned();
     match source.kind() {

@@ -1,4 +1,4 @@
-//! The rows of several files one after the other, with the columns in the order of the first.
+//! Concatenates the rows of several files, with the columns in the order of the first.
 
 use crate::error::DataError;
 use crate::readers::images::decode_images::add_all;
@@ -11,7 +11,7 @@ pub(crate) struct Joined {
     files: Files,
     pixels: bool,
     heads: Vec<ColumnHead>,
-    /// The open file, and where it has each column.
+    /// The open file, and the index in it of each column.
     open: Box<dyn Rows>,
     order: Vec<usize>,
     /// How many files were opened.
@@ -51,7 +51,7 @@ impl Rows for Joined {
         &self.heads
     }
 
-    /// Broken images are told all at once, whichever file they are in.
+    /// Corrupt images are reported together, whichever file they are in.
     fn next(&mut self) -> Result<Option<Chunk>, DataError> {
         match self.next_chunk() {
             Err(DataError::NoImages { path, mut images }) => {
@@ -89,7 +89,7 @@ impl Joined {
     }
 }
 
-/// Where `others`, the columns of the file `path`, have each of `heads`.
+/// The index of each of `heads` among `others`, the columns of the file `path`.
 ///
 /// # Errors
 /// [`DataError::Different`], with a column that only one of them has.

@@ -1,4 +1,4 @@
-//! From a path as people write it to the files that it stands for. Never opens them.
+//! Expands the user's path to the files that it matches. Never opens them.
 
 use crate::error::DataError;
 use crate::examples::Examples;
@@ -23,7 +23,7 @@ pub(crate) fn files(path: &Path) -> Result<Vec<DataFile>, DataError> {
     }
 }
 
-/// The files of `mnist.npz#test`, if `name` is of that kind.
+/// The files of a path such as `mnist.npz#test`; `None` if `path` is not of that form.
 fn part(path: &Path, name: &str) -> Option<Result<Vec<DataFile>, DataError>> {
     let (whole, part) = path.to_str()?.rsplit_once('#')?;
     let whole = Path::new(whole);
@@ -31,8 +31,8 @@ fn part(path: &Path, name: &str) -> Option<Result<Vec<DataFile>, DataError>> {
     whole.exists().then(|| Ok(files(whole)?.into_iter().map(with_part).collect()))
 }
 
-/// Whether there are data files in `folder`. Texts do not count, as a list of classes lies beside
-/// many images.
+/// Whether there are data files in `folder`. `.txt` files do not count, since image folders often
+/// have a list of classes.
 pub(crate) fn has_tables(folder: &Path) -> Result<bool, DataError> {
     let is_table = |path: PathBuf| path.extension().is_none_or(|end| end != "txt");
     Ok(data_files(folder, &folder.display().to_string())?.any(is_table))
@@ -65,7 +65,8 @@ fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
     )
 }
 
-/// One file of such a table may be read by its name; a folder or a pattern may not.
+/// Rejects a folder or pattern within a Delta, Hudi or Iceberg table. A single file may be read by
+/// name.
 pub(crate) fn refuse_versioned_tables(path: &Path, files: &[DataFile]) -> Result<(), DataError> {
     let folders: BTreeSet<&Path> = files.iter().filter_map(|file| file.path.parent()).collect();
     folders.into_iter().filter(|_| !path.is_file()).try_for_each(refuse_versioned)
@@ -97,7 +98,7 @@ fn refuse_versioned(folder: &Path) -> Result<(), DataError> {
     Err(DataError::Foreign { path: root.display().to_string(), kind, expected })
 }
 
-/// What lies in `folder` besides `files` and bookkeeping such as `_SUCCESS`.
+/// The entries of `folder` other than `files` and bookkeeping such as `_SUCCESS`.
 pub(crate) fn unread(folder: &Path, files: &[DataFile]) -> Examples {
     let used: BTreeSet<&Path> = files.iter().flat_map(|file| file.path.ancestors()).collect();
     let folders =
@@ -113,7 +114,8 @@ pub(crate) fn unread(folder: &Path, files: &[DataFile]) -> Examples {
     unread
 }
 
-/// Removes files such as `test.csv` from a folder's tables if there is a `train.csv`, and names them.
+/// Removes files such as `test.csv` from a folder's tables if there is a `train.csv`, and returns
+/// their names.
 pub(crate) fn take_held_out(files: &mut Vec<DataFile>) -> Vec<String> {
     let name =
         |file: &DataFile| file.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -152,7 +154,7 @@ pub(crate) fn take_held_out(files: &mut Vec<DataFile>) -> Vec<String> {
         .collect()
 }
 
-/// The files in folders such as `year=2020`.
+/// Collects the files in Hive-style partition folders such as `year=2020`.
 fn values(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), DataError> {
     let name = folder.display().to_string();
     for inner in entries(folder, &name)?.into_iter().filter(|path| is_value(path)) {
@@ -191,7 +193,7 @@ fn some(
     Ok(files.into_iter().map(DataFile::new).collect())
 }
 
-/// What is in a folder, sorted by name, without what is hidden or about the folder itself.
+/// The entries of a folder, sorted by name, without hidden and bookkeeping files.
 pub(crate) fn entries(folder: &Path, name: &str) -> Result<Vec<PathBuf>, DataError> {
     let found = folder.read_dir().map_err(|error| refused(name, error))?;
     let mut entries = Vec::new();

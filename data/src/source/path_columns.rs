@@ -1,4 +1,4 @@
-//! Columns that stand in the path of a file and not in the file, as `year` and `colour` do in
+//! Hive-style partition columns, which are in a file's path, as `year` and `colour` are in
 //! `year=2020/colour=blue/part-0.parquet`.
 
 use crate::error::DataError;
@@ -30,7 +30,7 @@ pub(crate) fn of(path: &Path, legacy: bool) -> Vec<(String, String)> {
     pairs.filter(|(name, _)| !name.is_empty()).map(column).collect()
 }
 
-/// `rows` of the file at `path`, with the columns that only its folders name.
+/// Adds to `rows` the columns that only the folders of `path` define.
 pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>, legacy: bool) -> Box<dyn Rows> {
     let (mut heads, mut values) = (rows.heads().to_vec(), Vec::new());
     for (name, value) in of(path, legacy) {
@@ -45,7 +45,7 @@ pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>, legacy: bool) -> B
     }
 }
 
-/// Whether a folder names a column and its value.
+/// Whether a folder is named `column=value`.
 pub(crate) fn is_value(folder: &Path) -> bool {
     folder.is_dir() && folder.file_name().is_some_and(|name| name.to_string_lossy().contains('='))
 }

@@ -1,4 +1,4 @@
-//! Data that comes by a pipe, copied to a temporary file, since it is read several times.
+//! Copies standard input to a temporary file, since the data is read several times.
 
 use crate::error::DataError;
 use crate::source::data_file::DataFile;
@@ -8,11 +8,11 @@ use tempfile::{NamedTempFile, TempPath};
 
 const NAME: &str = "standard input";
 
-/// The copy, as long as somebody needs it.
+/// The copy, while it is in use.
 static COPY: Mutex<Weak<TempPath>> = Mutex::new(Weak::new());
 
-/// What comes by standard input. It comes once: a second call gives the same file while the first
-/// is in use.
+/// A copy of standard input. It can be read only once, so a second call returns the same file while
+/// the first is in use.
 pub(crate) fn copy() -> Result<DataFile, DataError> {
     let mut copy = COPY.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(path) = copy.upgrade() {

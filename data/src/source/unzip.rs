@@ -1,5 +1,5 @@
-//! Data files that come alone in a ZIP archive, as web sites hand them out. NumPy's archives and
-//! xlsx workbooks stay as they are.
+//! Extracts a data file that is alone in a ZIP archive, as is common for downloads. NumPy archives
+//! and xlsx workbooks are left as they are.
 
 use crate::error::DataError;
 use crate::readers::arrays::array_reader::Data;
@@ -46,7 +46,7 @@ pub(crate) fn unzip(file: DataFile) -> Result<DataFile, DataError> {
     if members.iter().any(|(name, _)| name == "xl/workbook.bin" || name == "content.xml") {
         return foreign("an xlsb or OpenDocument file", "it saved as xlsx or CSV");
     }
-    // Folders have entries of their own, and so has what only a Mac understands.
+    // Ignore folder entries and macOS metadata.
     members.retain(|(name, _)| !name.ends_with('/') && !name.starts_with("__MACOSX"));
     let (Some((name, data)), true) = (members.pop(), members.is_empty()) else {
         return foreign("a ZIP archive of several files", "one data file, or the folder unpacked");

@@ -1,6 +1,5 @@
-//! Files in the web, each kept in the user's cache folder. A server is asked once in every process
-//! whether its file has changed. A download that breaks off goes on where it stopped, also in a
-//! later process.
+//! Downloads files into the user's cache folder. Each process revalidates a file once. An
+//! interrupted download is resumed, even by a later process.
 
 use crate::error::DataError;
 use crate::source::data_file::DataFile;
@@ -12,20 +11,20 @@ use std::sync::{Mutex, PoisonError};
 use wallaby_http::{Payload, Request, Response, header, redacted};
 use wallaby_util::atomic_file::{self, Durability};
 
-/// How often a download may break off without a byte received.
+/// How often a download is retried without any progress.
 const TRIES: u32 = 2;
 
-/// The URLs that this process has requested, and why a cached copy stands in for one.
+/// The URLs that this process has requested, each with the reason if a stale copy is used.
 static ASKED: Mutex<BTreeMap<String, Option<String>>> = Mutex::new(BTreeMap::new());
 
-/// Whether a path is an address in the web or in an object store.
+/// Whether a path is an HTTP or S3 URL.
 pub(crate) fn is_address(path: &str) -> bool {
     ["https://", "http://", S3].iter().any(|start| path.starts_with(start))
 }
 
 pub(crate) const S3: &str = "s3://";
 
-/// The address at which a server can be asked for a file: for `s3://`, one with a signature.
+/// The HTTP URL to request: presigned for `s3://`, otherwise unchanged.
 pub(crate) fn signed(address: &str) -> io::Result<String> {
     match address.strip_prefix(S3) {
         Some(path) => match path.split_once('/').filter(|(_, key)| !key.is_empty()) {
@@ -36,7 +35,7 @@ pub(crate) fn signed(address: &str) -> io::Result<String> {
     }
 }
 
-/// The file at `address`, which may end in the part of a NumPy file: `#test`.
+/// Downloads the file at `address`, which may end in the subset of a NumPy file: `#test`.
 pub(crate) fn fetch(address: &str) -> Result<DataFile, DataError> {
     let (address, part) = match address.split_once('#') {
         Some((address, part)) => (address, Some(part.into())),
@@ -62,7 +61,7 @@ pub(crate) fn fetch(address: &str) -> Result<DataFile, DataError> {
     Ok(DataFile { part, warnings, ..DataFile::named(&name, cached.whole) })
 }
 
-/// Where programs keep what they can fetch again.
+/// Wallaby's folder in the user's cache directory.
 pub(crate) fn cache_folder() -> PathBuf {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let home = if cfg!(target_os = "macos") { "Library/Caches" } else { ".cache" };
@@ -73,14 +72,14 @@ pub(crate) fn cache_folder() -> PathBuf {
     folder.unwrap_or_else(std::env::temp_dir).join("wallaby")
 }
 
-/// A file of the cache. Beside it stands by which mark its server knows this state of the file.
+/// A file in the download cache. A sidecar file holds its validator: the ETag or modification date.
 pub(crate) struct Cached {
     pub(crate) whole: PathBuf,
     partial: PathBuf,
 }
 
 impl Cached {
-    /// The place of `address` in `folder`, which is made.
+    /// The cache entry for `address` in `folder`, which is created.
     pub(crate) fn of(address: &str, folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let hash = blake3::hash(address.as_bytes()).to_hex();
@@ -93,7 +92,7 @@ impl Cached {
         Ok(Self { partial: beside(&whole, "part"), whole })
     }
 
-    /// Downloads the file unless it is unchanged. If that fails and an earlier copy stands in,
+    /// Downloads the file unless it is unchanged. If that fails and an earlier copy can be used,
     /// returns the reason.
     pub(crate) fn renew(&self, address: &str) -> io::Result<Option<String>> {
         let lock = File::create(beside(&self.whole, "lock"))?;
@@ -124,7 +123,7 @@ impl Cached {
         }
     }
 
-    /// Requests the file, its missing end, or whether it has changed.
+    /// Sends a plain request, a range request to resume, or a conditional request to revalidate.
     fn request(&self, address: &str) -> io::Result<Response> {
         let url = &signed(address)?;
         let mark = |path: &Path| {
@@ -180,7 +179,7 @@ impl Cached {
         if expected.is_some_and(|expected| expected != received) {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        // In this order, a file never has the mark of a newer one.
+        // In this order, a file never has the validator of a newer version.
         atomic_file::replace(&self.partial, &self.whole, Durability::Unsynced)?;
         let mark = beside(&self.partial, "mark");
         atomic_file::replace(&mark, &beside(&self.whole, "mark"), Durability::Unsynced)

@@ -1,4 +1,4 @@
-//! Downloads from a server that answers as the test says, and tells what it was asked.
+//! Tests of downloads from a scripted server that records its requests.
 
 use super::*;
 use std::thread::JoinHandle;
@@ -28,7 +28,7 @@ fn a_file_is_fetched_again_only_if_it_has_changed() {
     let questions = server.join().unwrap();
     assert!(!questions[0].contains("if-none-match"));
     assert!(questions[1].contains("if-none-match: \"1\"\r\n"));
-    // Nobody listens any more, so the file stays.
+    // The server has stopped, so the cached file is kept.
     assert!(file.renew(&address).unwrap().is_some());
     assert_eq!(fs::read_to_string(&file.whole).unwrap(), "a\n2\n");
 }

@@ -1,4 +1,4 @@
-//! Turns chunks of a file into inputs of a model, as a [`Transform`] says.
+//! Applies a [`Transform`] to chunks of a file, which gives model inputs.
 
 use crate::cell::timestamp::TimeUnit;
 use crate::cell::{Cell, Parser};
@@ -8,7 +8,7 @@ use crate::transform::scaling::Scale;
 use crate::transform::vocabulary::Vocabulary;
 use crate::transform::{Becomes, Column, Transform};
 
-/// Inputs of some rows, row after row.
+/// The inputs of some rows, in row-major order.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Encoded {
     pub(crate) numbers: Vec<f32>,
@@ -24,13 +24,13 @@ impl Encoded {
     }
 }
 
-/// A transform, and where its columns are in a file.
+/// A transform, bound to the columns of one file.
 pub(crate) struct Encoder<'a> {
     pub(crate) columns: Vec<Found<'a>>,
     width: Width,
 }
 
-/// A used column of the transform in a file.
+/// A used column of the transform, bound to its index and parser in a file.
 pub(crate) struct Found<'a> {
     pub(crate) at: usize,
     pub(crate) column: &'a Column,
@@ -52,7 +52,8 @@ impl Found<'_> {
         }
     }
 
-    /// In training's unit if that lands near the training range, else in the unit that the number suggests.
+    /// Reads a number as a date: in the training unit if that lands near the training range, else
+    /// in the unit that its size suggests.
     fn numeric_date(&self, number: f64, scale: &Scale) -> Option<f64> {
         let trained = self
             .parser
@@ -125,7 +126,7 @@ impl<'a> Encoder<'a> {
     }
 }
 
-/// How many numbers a column becomes.
+/// The number of numeric inputs that a column produces.
 fn numbers_of(becomes: &Becomes) -> usize {
     match becomes {
         Becomes::Number { gaps, .. } => 1 + usize::from(*gaps),
@@ -134,7 +135,7 @@ fn numbers_of(becomes: &Becomes) -> usize {
     }
 }
 
-/// Writes what a number or a date becomes.
+/// Writes the encoding of a number or a date.
 fn write_number(becomes: &Becomes, number: Option<f64>, row: &mut [f32]) {
     let (Becomes::Number { scale, gaps } | Becomes::Date { scale, gaps, .. }) = becomes else {
         return;
@@ -144,7 +145,7 @@ fn write_number(becomes: &Becomes, number: Option<f64>, row: &mut [f32]) {
     if let Becomes::Date { cycles, .. } = becomes {
         for cycle in cycles {
             let angle = number.map(|moment| cycle.share(moment) * std::f64::consts::TAU);
-            // Nothing lies in the middle of the circle.
+            // A missing date is encoded as the centre of the circle.
             row[at] = angle.map_or(0.0, |angle| libm::sin(angle) as f32);
             row[at + 1] = angle.map_or(0.0, |angle| libm::cos(angle) as f32);
             at += 2;

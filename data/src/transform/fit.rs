@@ -1,4 +1,4 @@
-//! The second pass: learns from the training rows what becomes of each column.
+//! The second pass: fits each column's encoding on the training rows, and detects target leakage.
 
 use crate::cell::{Cell, Parser};
 use crate::error::DataError;
@@ -14,27 +14,28 @@ use crate::transform::target_scaling::TargetScaling;
 use crate::transform::{Becomes, Column, Cycle, Transform, VERSION};
 use foldhash::HashMap;
 
-/// The most words of a column that a model can tell apart.
+/// The largest vocabulary of a categorical column.
 const WORDS_MAX: usize = 10_000;
 
-/// So many different words are counted at once; the rare ones of them are forgotten when it is full.
+/// The most distinct values counted at once. When the table is full, the rare ones are dropped.
 const COUNTED_MAX: usize = 20 * WORDS_MAX;
 
-/// In a large table a word that comes up less often is unknown, unless the study says otherwise.
+/// In a large table, a category that occurs less often is unknown, unless the study sets `rare`.
 const RARE: usize = 10;
 
-/// So many images tell the mean and the deviation of all.
+/// The pixel mean and standard deviation are estimated from this many images.
 const IMAGES_MAX: usize = 10_000;
 
-/// What the second pass has learnt.
+/// The result of the second pass.
 pub(crate) struct Fitted {
     pub(crate) transform: Transform,
     pub(crate) target_scaling: Option<TargetScaling>,
-    /// Columns that give the answer away, and were left out for it.
+    /// The columns excluded for target leakage.
     pub(crate) giveaways: Vec<String>,
 }
 
-/// Learns from the training rows. `classes` holds the class of each row, if there are classes.
+/// Fits the transform on the training rows. For a classification, `classes` has the class of each
+/// row.
 pub(crate) fn fit(
     spec: &DataSpec,
     look: &Look,
@@ -51,7 +52,7 @@ pub(crate) fn fit(
     look.rows.go_through(pixels, |first, _, chunk| {
         let mut rows = Vec::with_capacity(chunk.places.len());
         for row in 0..chunk.places.len() {
-            // The first steps of a series are inputs, though no targets.
+            // The first steps of a series are inputs, although they are not targets.
             let part = split.parts[first + row];
             if matches!(part, VALIDATION | TEST) || part == NO_EXAMPLE && !spec.is_series() {
                 continue;
@@ -76,14 +77,14 @@ pub(crate) fn fit(
         }
         Ok(())
     })?;
-    // The last column is kept, whatever it gives away.
+    // If every column leaks, keep them rather than have no features.
     if !columns.iter().any(Fitting::is_useful) {
         columns.iter_mut().for_each(|column| column.giveaway = None);
     }
     let training: usize = split.sizes.iter().sum();
     let rare = spec.rare.unwrap_or((training / 100).clamp(2, RARE) as u32);
     let mut giveaways = Vec::new();
-    // Of a series the past of the target is known.
+    // In a forecast, the target's history is an input.
     let is_input = |column: &Fitting| column.at != look.roles.target || spec.horizon > 0;
     let mut finish = |column: Fitting| Column {
         name: column.name.clone(),
@@ -131,7 +132,7 @@ fn check_numeric_dates(chunk: &Chunk, column: &Fitting, parser: &Parser) -> Resu
     Ok(())
 }
 
-/// What is to be predicted for a row.
+/// The target of a row.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Answer {
     Class(u32),
@@ -139,13 +140,13 @@ pub(crate) enum Answer {
     None,
 }
 
-/// A column of which something is learnt.
+/// Fits the encoding of one column.
 struct Fitting {
     at: usize,
     name: String,
     learning: Learning,
     missing: bool,
-    /// Whether it gives the answer away, as long as that is possible.
+    /// `None` once leakage is ruled out, or if it is not checked.
     giveaway: Option<Giveaway>,
 }
 
@@ -172,7 +173,8 @@ impl Fitting {
             }
             Kind::Unused(_) if is_past => Learning::Category(Words::default()),
             Kind::Number => Learning::Number(fit(scaling)),
-            // Rows to come lie beyond all that was learnt: as late as the latest, not later and later.
+            // Future rows lie beyond the training range. Quantiles clamp them instead of
+            // extrapolating.
             Kind::Date if Some(at) == look.roles.time => {
                 Learning::Date(fit(ScalingKind::Quantiles), Cycles::default())
             }
@@ -183,7 +185,7 @@ impl Fitting {
             }
             Kind::Unused(why) => Learning::Nothing(why.to_string()),
         };
-        // Who says what a column is wants to use it.
+        // A column with a declared kind is meant to be used, so it is not checked for leakage.
         let suspect = !is_past && !spec.kinds.contains_key(&name) && spec.horizon == 0;
         let giveaway =
             (suspect && !matches!(kind, Kind::Unused(_) | Kind::Image(_))).then(Giveaway::default);
@@ -230,7 +232,7 @@ impl Fitting {
         }
     }
 
-    /// Whether a model will see it.
+    /// Whether the column will be a feature.
     fn is_useful(&self) -> bool {
         let reason = self.giveaway.as_ref().and_then(Giveaway::reason);
         reason.is_none() && !matches!(self.learning, Learning::Nothing(_))
@@ -260,7 +262,7 @@ impl Fitting {
     }
 }
 
-/// Goes on with a suspicion, and gives it up once it is refuted.
+/// Feeds the leakage detector, and drops it once leakage is ruled out.
 fn suspect(giveaway: &mut Option<Giveaway>, add: impl FnOnce(&mut Giveaway) -> bool) {
     if let Some(suspicion) = giveaway
         && !add(suspicion)
@@ -269,7 +271,7 @@ fn suspect(giveaway: &mut Option<Giveaway>, add: impl FnOnce(&mut Giveaway) -> b
     }
 }
 
-/// Which cycles the dates of a column are spread over.
+/// The range of phases that a column's dates cover in each cycle.
 #[derive(Default)]
 struct Cycles([Option<(f64, f64)>; 3]);
 
@@ -282,7 +284,7 @@ impl Cycles {
         }
     }
 
-    /// Those of which the dates cover a good part.
+    /// The cycles of which the dates cover more than 30%.
     fn that_matter(&self) -> Vec<Cycle> {
         let covered =
             |range: &Option<(f64, f64)>| range.is_some_and(|(low, high)| high - low > 0.3);
@@ -291,7 +293,7 @@ impl Cycles {
     }
 }
 
-/// How often each word comes up.
+/// How often each category occurs.
 #[derive(Default)]
 struct Words(HashMap<Box<str>, u32>);
 
@@ -301,7 +303,7 @@ impl Words {
             *count += 1;
             return;
         }
-        // What comes up often has been seen again by now.
+        // Frequent categories have recurred by now, so they survive the pruning.
         if self.0.len() >= COUNTED_MAX {
             let mut least = 1;
             while self.0.len() > COUNTED_MAX / 2 {

@@ -1,16 +1,15 @@
-//! How numbers are scaled for a model, and the statistics of the training rows that this needs.
-//! Cells come in 64 bits and leave in 32: what they have in common is taken off before anything is
-//! rounded.
+//! Feature scaling, and the statistics of the training rows that it needs. Values are centred in 64
+//! bits before they are rounded to 32, which preserves small differences.
 
 use crate::spec::ScalingKind;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 
-/// How many values are kept to tell quantiles from.
+/// The size of the reservoir sample that quantiles are estimated from.
 const SAMPLE_MAX: usize = 20_000;
 
-/// How many equal ranges quantiles part.
+/// The number of quantile intervals.
 const QUANTILES: usize = 100;
 
 /// How the numbers of a column become inputs of a model.
@@ -38,12 +37,12 @@ pub enum Scale {
         /// Their standard deviation, above 0.
         deviation: f64,
     },
-    /// Where the number lies among `knots`, from -1.7 to 1.7, linear between two of them.
+    /// The number's quantile, interpolated linearly between `knots` and mapped to -1.7 to 1.7.
     Quantiles {
-        /// Numbers that part the training rows into equal shares, from the smallest to the largest.
+        /// The quantiles of the training rows, ascending.
         knots: Vec<f64>,
     },
-    /// As it is.
+    /// No scaling.
     None,
 }
 
@@ -73,7 +72,7 @@ impl Scale {
         self.scale(size) <= edge
     }
 
-    /// A number as a model is given it; always finite.
+    /// Scales a number. The result is always finite.
     pub fn scale(&self, number: f64) -> f32 {
         match self {
             Scale::Deviation { mean, deviation } => standardized(number, *mean, *deviation),
@@ -90,22 +89,22 @@ impl Scale {
     }
 }
 
-/// How many deviations `value` is away from the mean, at most as many as 32 bits can say.
+/// The z-score of `value`, clamped to the range of an `f32`.
 pub(crate) fn standardized(value: f64, mean: f64, deviation: f64) -> f32 {
     let limit = f64::from(f32::MAX);
     // The distance of two finite numbers may be infinite; the quotient is cut off either way.
     ((value - mean) / deviation).clamp(-limit, limit) as f32
 }
 
-/// Keeps the sign, and zero.
+/// `sign(x) × ln(1 + |x|)`.
 fn logarithm(number: f64) -> f64 {
     number.signum() * libm::log1p(number.abs())
 }
 
-/// Ranks have mean 0 and deviation 1 if they are spread evenly from `-√3` to `√3`.
+/// The quantile transform. A uniform distribution from `-√3` to `√3` has mean 0 and variance 1.
 fn rank(number: f64, knots: &[f64]) -> f32 {
     let last = knots.len() - 1;
-    // Among equal knots the middle counts.
+    // Ties get the middle rank.
     let (low, high) = (
         knots.partition_point(|knot| *knot < number),
         knots.partition_point(|knot| *knot <= number),
@@ -123,7 +122,7 @@ fn rank(number: f64, knots: &[f64]) -> f32 {
     ((2.0 * place / last as f64 - 1.0) * 3f64.sqrt()) as f32
 }
 
-/// Mean and deviation of numbers as they come.
+/// The running mean and standard deviation.
 ///
 /// Source: Welford, "Note on a method for calculating corrected sums of squares and products",
 /// Technometrics 4 (1962).
@@ -136,7 +135,7 @@ pub(crate) struct Moments {
 }
 
 impl Moments {
-    /// `largest` is the size of the largest number that may come.
+    /// `largest` is the largest magnitude that may be added.
     pub(crate) fn new(largest: f64) -> Self {
         Self { unit: unit(largest), count: 0.0, mean: 0.0, squares: 0.0 }
     }
@@ -154,25 +153,25 @@ impl Moments {
         (self.mean * self.unit).clamp(f64::MIN, f64::MAX)
     }
 
-    /// The standard deviation; 1 where there is none.
+    /// The population standard deviation, or 1 if that is 0.
     pub(crate) fn deviation(&self) -> f64 {
         let deviation = (self.squares / self.count.max(1.0)).sqrt() * self.unit;
         if deviation > 0.0 { deviation.min(f64::MAX) } else { 1.0 }
     }
 }
 
-/// The power of two below the largest of a column's values. Measured in it, no sum and no square
-/// overflows or vanishes, and not a bit changes otherwise.
+/// The largest power of two not above `largest`. In this unit no sum or square overflows or
+/// underflows, and dividing by it is exact.
 fn unit(largest: f64) -> f64 {
     const EXPONENT: u64 = 0x7ff << 52;
-    // Infinite where there is no row.
+    // It is infinite if there are no rows.
     if !largest.is_finite() {
         return 1.0;
     }
     f64::from_bits(largest.abs().to_bits() & EXPONENT).max(f64::MIN_POSITIVE)
 }
 
-/// Gathers what a kind of scaling needs to know of the training rows.
+/// Accumulates the statistics that a scaling needs from the training rows.
 #[derive(Debug, Clone)]
 pub(crate) struct ScaleFit {
     kind: ScalingKind,
@@ -185,7 +184,7 @@ pub(crate) struct ScaleFit {
 }
 
 impl ScaleFit {
-    /// `largest` is the size of the largest number that may come.
+    /// `largest` is the largest magnitude that may be added.
     pub(crate) fn new(kind: ScalingKind, largest: f64, seed: [u8; 32]) -> Self {
         let largest = if kind == ScalingKind::Logarithm { logarithm(largest) } else { largest };
         Self {
@@ -210,7 +209,7 @@ impl ScaleFit {
         }
     }
 
-    /// Keeps a fair sample.
+    /// Reservoir sampling.
     ///
     /// Source: Vitter, "Random sampling with a reservoir", ACM TOMS 11 (1985), algorithm R.
     fn keep(&mut self, number: f64) {
@@ -224,12 +223,12 @@ impl ScaleFit {
         }
     }
 
-    /// How to scale numbers like those that came.
+    /// The fitted scale.
     pub(crate) fn finish(mut self) -> Scale {
         let (mean, deviation) = (self.moments.mean(), self.moments.deviation());
         match self.kind {
             ScalingKind::None => Scale::None,
-            // No row, or one number in all of them.
+            // There are no rows, or the column is constant.
             _ if self.low >= self.high => {
                 let mean = if self.low.is_finite() { self.low } else { 0.0 };
                 Scale::Deviation { mean, deviation: 1.0 }

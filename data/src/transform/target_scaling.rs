@@ -1,16 +1,15 @@
-//! Standardisation of the target of a regression. A model learns targets of mean 0 and deviation
-//! 1; people see answers and errors in the units of their file. Never touches classes.
+//! Standardisation of a regression target. Models train on targets with mean 0 and standard
+//! deviation 1; users see predictions and errors in the original units.
 
 use crate::transform::scaling::{Moments, standardized};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Mean and deviation of the target over the training rows.
+/// The mean and standard deviation of the target over the training rows.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct TargetScaling {
-    /// The mean.
     pub mean: f64,
-    /// The population standard deviation, above 0; 1 if all training rows have one target.
+    /// The population standard deviation, above 0; 1 if the training targets are constant.
     pub deviation: f64,
 }
 
@@ -20,18 +19,18 @@ impl TargetScaling {
         Self { mean: targets.mean(), deviation: targets.deviation() }
     }
 
-    /// A target as the model is to learn it.
+    /// Standardises a target.
     pub(crate) fn scale(&self, target: f64) -> f32 {
         standardized(target, self.mean, self.deviation)
     }
 
-    /// The answer of a model in the units of the file.
+    /// Converts a prediction to the original units.
     pub fn restore(&self, answer: f32) -> f64 {
         f64::from(answer) * self.deviation + self.mean
     }
 
-    /// Brings `loss`, the mean squared error, `mae` and `rmse` to the units of the file. `r2` has
-    /// no unit; other metrics are a model's own affair.
+    /// Converts `loss` (the mean squared error), `mae` and `rmse` to the original units. `r2` has
+    /// no unit, and other metrics are left to the model.
     pub fn restore_metrics(&self, metrics: &mut BTreeMap<String, f64>) {
         for (name, factor) in [
             ("loss", self.deviation * self.deviation),

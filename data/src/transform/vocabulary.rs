@@ -1,4 +1,4 @@
-//! Finds a cell among the categories of a trained column.
+//! Maps a cell to its index in the vocabulary of a categorical column.
 
 use crate::cell::number::zero_padded;
 use crate::cell::{Cell, EXACT, Parser, as_iso, canonical};

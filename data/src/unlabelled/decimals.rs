@@ -69,7 +69,7 @@ impl<'a> Decimals<'a> {
             .or(self.stated.trained_decimal)
     }
 
-    /// Where no cell shows the mark; `None` if there is no convention either.
+    /// The conventional mark, for when no cell reveals it; `None` if there is no convention.
     fn conventional(&self, column: &Column, marks: Marks) -> Option<char> {
         let delimiter = self.files.delimiter().filter(|_| self.columns.len() > 1);
         if delimiter.is_none() || delimiter == self.transform.notation.delimiter {
@@ -91,7 +91,7 @@ impl<'a> Decimals<'a> {
             .unwrap_or_else(|| self.beside(column, own, self.of_file))
     }
 
-    /// The mark of ambiguous numbers with the marks `own`, beside `others`.
+    /// The mark of ambiguous numbers with the marks `own`, given the marks of the `others`.
     fn beside(&self, column: &Column, own: Marks, others: Marks) -> char {
         let by_others = others
             .certain()
@@ -99,7 +99,7 @@ impl<'a> Decimals<'a> {
         self.fixed(column).or(by_others).or(self.conventional(column, own)).unwrap_or('.')
     }
 
-    /// Rejects a cell that would be read otherwise if its row stood alone.
+    /// Rejects a cell that would be parsed differently if its row stood alone.
     pub(super) fn check(&self, chunk: &Chunk, columns: &[Found<'_>]) -> Result<(), DataError> {
         let numeric =
             || columns.iter().filter(|it| matches!(it.column.becomes, Becomes::Number { .. }));
@@ -146,7 +146,7 @@ impl<'a> Decimals<'a> {
         Ok(())
     }
 
-    /// A mark that the file itself does not confirm.
+    /// Warns of a mark that the file itself does not confirm.
     pub(super) fn warning(&self, Found { at, column, parser, .. }: &Found<'_>) -> Option<String> {
         let (seen, mark) = (&self.columns[*at], parser.decimal());
         let example = seen.first_ambiguous.as_ref().filter(|_| {

@@ -54,7 +54,7 @@ impl Layout {
         warnings
             .extend(has_index.then(|| format!("excluded: the index column of {}", files.name())));
         let (offset, width) = (usize::from(has_index), heads.len() - usize::from(has_index));
-        // The past of a series' target is among the columns.
+        // In a forecast, the target's history is among the columns.
         let with_target = columns.len() + usize::from(transform.horizon == 0);
         let is_image = |at: usize| matches!(heads[at].form, Form::Image(_));
         if by_position

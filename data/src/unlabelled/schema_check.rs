@@ -1,4 +1,4 @@
-//! Compares the cells of a column to predict from with what the model was trained on.
+//! Compares the cells of a column to predict with what the model was trained on.
 
 use crate::cell::{Cell, as_iso_day, folded, shortened};
 use crate::inference::seen::{EXAMPLES, Example, Seen};
@@ -11,7 +11,7 @@ use std::collections::HashSet;
 pub(super) struct SchemaCheck<'a> {
     found: &'a Found<'a>,
     seen: &'a Seen,
-    /// The known categories without case.
+    /// The known categories, case-folded.
     folded: HashSet<String>,
     filled: u64,
     /// Cells of the wrong type, or unknown categories.
@@ -21,7 +21,7 @@ pub(super) struct SchemaCheck<'a> {
     /// Values far outside the training range, and the first of them.
     outliers: u64,
     outlier: Option<Example>,
-    /// The first number in a column that had none among its dates, and its reading.
+    /// The first number in a date column that had none in training, and the time it was read as.
     numeric_date: Option<(Example, f64)>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> SchemaCheck<'a> {
         }
     }
 
-    /// Cells of the wrong type.
+    /// Reports cells of the wrong type.
     pub(super) fn mistake(&self) -> Option<Mistake> {
         let dates = &self.seen.date_evidence;
         let (kind, advice) = match (&self.found.column.becomes, dates.suggestions()) {
@@ -164,7 +164,8 @@ impl<'a> SchemaCheck<'a> {
         warnings.into_iter().flatten().map(|warning| format!("column {}: {warning}", column.name))
     }
 
-    /// If they are a third of the cells, or one differs from a known category only in case.
+    /// Warns of unknown categories if they are a third of the cells, or one differs from a known
+    /// category only in case.
     fn unknown_categories(&self) -> Option<String> {
         let example = self
             .near_miss

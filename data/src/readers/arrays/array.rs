@@ -1,36 +1,36 @@
-//! How the numbers of an array lie in a file, and the cells of a table that its bytes become.
-//! Knows neither where they stand nor which format says so.
+//! The memory layout of an array, and the conversion of its bytes to table cells. Independent of
+//! the file format.
 
 use crate::rows::{Cells, Form, ImageSize, Texts};
 
 /// The longest row accepted.
 const ROW_BYTES_MAX: usize = 64 << 20;
 
-/// What every item of an array is.
+/// The element type (dtype) of an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Element {
     /// A byte that is 0 for false.
     Flag,
-    /// A whole number of so many bytes.
+    /// A signed integer of this many bytes.
     Signed(usize),
-    /// The same without a sign.
+    /// An unsigned integer of this many bytes.
     Unsigned(usize),
-    /// A number with a binary point, of so many bytes.
+    /// A float of this many bytes.
     Float(usize),
-    /// A count of moments since 1970, each of `seconds` divided by `parts`.
+    /// Ticks since 1970, each `seconds / parts` seconds long.
     Moment { seconds: u32, parts: u32 },
-    /// A duration in such units, read as seconds.
+    /// A duration in such ticks, read as seconds.
     Duration { seconds: u32, parts: u32 },
-    /// A count of periods since 1970, each of so many months.
+    /// Periods since 1970, each this many months long.
     Months(u8),
-    /// A text of so many bytes.
+    /// A byte string of this length.
     Bytes(usize),
-    /// A text of so many letters, each of four bytes.
+    /// A UTF-32 string of this many code points.
     Letters(usize),
 }
 
 impl Element {
-    /// How many bytes an item has.
+    /// The size of an element in bytes.
     pub(crate) fn size(self) -> usize {
         match self {
             Element::Flag => 1,
@@ -43,7 +43,7 @@ impl Element {
         }
     }
 
-    /// How many bytes change places where the highest comes first.
+    /// The number of bytes to reverse at a time to convert from big-endian.
     fn swapped(self) -> usize {
         match self {
             Element::Bytes(_) => 1,
@@ -62,40 +62,36 @@ impl Element {
     }
 }
 
-/// How an array lies in its file. The first dimension counts the rows.
+/// The layout of an array in its file. The first axis indexes the rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Layout {
-    /// What its items are.
     pub(crate) element: Element,
-    /// Whether the highest byte of a number comes first.
     pub(crate) big_endian: bool,
-    /// Whether the first index changes fastest, as in Fortran.
+    /// Column-major order: the first index changes fastest.
     pub(crate) fortran: bool,
-    /// How many items there are in each direction.
     pub(crate) shape: Vec<usize>,
 }
 
-/// What an array is in a table.
+/// How an array maps to table columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// So many columns.
+    /// This many columns of one form.
     Columns(usize, Form),
-    /// One column of images; whether a whole channel comes after the other.
+    /// One column of images, stored as CHW if `channels_first`, otherwise HWC.
     Images { size: ImageSize, channels_first: bool },
 }
 
 impl Layout {
-    /// How many rows there are.
     pub(crate) fn rows(&self) -> usize {
         self.shape.first().copied().unwrap_or(0)
     }
 
-    /// How many items a row has.
+    /// The number of elements in a row.
     pub(crate) fn width(&self) -> usize {
         self.shape.iter().skip(1).product()
     }
 
-    /// What becomes of the array in a table, or why it has no place there.
+    /// How the array maps to columns, or why it cannot.
     pub(crate) fn role(&self) -> Result<Role, String> {
         let width = self.shape.iter().skip(1).try_fold(1, |all: usize, one| all.checked_mul(*one));
         let bytes = width.and_then(|width| width.checked_mul(self.element.size()));
@@ -132,7 +128,7 @@ impl Layout {
         }
     }
 
-    /// The cells of the rows in `bytes`, a column after the other.
+    /// Decodes the rows in `bytes` into one [`Cells`] per column.
     pub(crate) fn cells(&self, role: Role, mut bytes: Vec<u8>) -> Vec<Cells> {
         let swapped = self.element.swapped();
         if self.big_endian && swapped > 1 {
@@ -203,7 +199,7 @@ fn images(
     Ok(Role::Images { size, channels_first })
 }
 
-/// Puts the channels of each pixel side by side.
+/// Converts CHW images to HWC.
 fn channels_last(bytes: &[u8], size: ImageSize) -> Vec<u8> {
     let (channels, pixels) = (size.channels as usize, size.bytes() / size.channels as usize);
     let image = |image: &[u8]| -> Vec<u8> {
@@ -213,7 +209,7 @@ fn channels_last(bytes: &[u8], size: ImageSize) -> Vec<u8> {
     bytes.chunks_exact(size.bytes()).flat_map(image).collect()
 }
 
-/// The lowest number stands for no moment.
+/// `i64::MIN` is NumPy's NaT, and becomes NaN.
 fn moment(count: i64, seconds: u32, parts: u32) -> f64 {
     match count {
         i64::MIN => f64::NAN,
@@ -225,7 +221,7 @@ fn wholes<'a>(items: impl Iterator<Item = &'a [u8]>, whole: fn(&[u8]) -> i128) -
     Cells::of_wholes(&items.map(|item| Some(whole(item))).collect::<Vec<_>>())
 }
 
-/// Texts, which are filled up with zeros.
+/// Decodes fixed-width strings, which are padded with NULs.
 fn texts<'a>(items: impl Iterator<Item = &'a [u8]>, text: impl Fn(&'a [u8]) -> String) -> Cells {
     let mut texts = Texts::default();
     items.for_each(|item| texts.push(text(item).trim_end_matches('\0')));

@@ -1,5 +1,4 @@
-//! Reads the rows of one array, whichever of its indices changes fastest. Holds a few rows at a
-//! time; never knows what they mean.
+//! Reads the rows of one array, in row-major or column-major order, a few rows at a time.
 
 use crate::readers::arrays::array::Layout;
 use rawzip::{FileReader, RangeReader, ReaderAt};
@@ -9,24 +8,24 @@ use std::sync::Arc;
 
 const BUFFER_BYTES: usize = 1 << 16;
 
-/// Where the items of an array are.
+/// Where the elements of an array are read from.
 pub(crate) enum Data {
-    /// They come one after the other.
+    /// A sequential stream.
     Stream(Box<dyn Read>),
-    /// They lie in this part of a file, plain.
+    /// An uncompressed byte range of a file.
     File(Arc<FileReader>, Range<u64>),
 }
 
-/// The rows of an array one after the other.
+/// Reads the rows of an array in order.
 pub(crate) struct ArrayReader {
     layout: Layout,
     data: Data,
-    /// The number of the next row.
+    /// The index of the next row.
     next: usize,
 }
 
 impl ArrayReader {
-    /// Unpacks an array to a temporary file if its rows do not lie one after the other.
+    /// A column-major stream is first copied to a temporary file, since it needs random access.
     pub(crate) fn new(layout: Layout, data: Data) -> io::Result<Self> {
         let row = layout.width() * layout.element.size();
         let bytes = layout.rows().saturating_mul(row) as u64;
@@ -52,7 +51,7 @@ impl ArrayReader {
         Ok(Self { layout, data, next: 0 })
     }
 
-    /// Goes past the next `rows` rows; they must be there all the same.
+    /// Skips the next `rows` rows. Fails if they do not exist.
     pub(crate) fn skip(&mut self, rows: usize) -> io::Result<()> {
         self.next += rows;
         let bytes = (rows * self.layout.width() * self.layout.element.size()) as u64;
@@ -64,7 +63,7 @@ impl ArrayReader {
         Ok(())
     }
 
-    /// The bytes of the next `rows` rows, one row after the other.
+    /// The bytes of the next `rows` rows, in row-major order.
     pub(crate) fn read(&mut self, rows: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; rows * self.layout.width() * self.layout.element.size()];
         match &mut self.data {
@@ -78,8 +77,7 @@ impl ArrayReader {
     }
 }
 
-/// Puts together rows whose items lie apart: first those of all rows at the first place, then
-/// those at the second.
+/// Assembles rows from a column-major array, with one read per column.
 fn gather(
     layout: &Layout,
     file: &FileReader,
@@ -100,7 +98,7 @@ fn gather(
     Ok(())
 }
 
-/// The place of an item if the last index changed fastest, from its place if the first does.
+/// Converts a column-major index within a row to the row-major one.
 fn place_in_row(mut place: usize, shape: &[usize]) -> usize {
     shape.iter().fold(0, |at, length| {
         let index = place % length;

@@ -1,5 +1,5 @@
-//! The rows of a table whose columns lie in several arrays: of one NumPy file or of two IDX files.
-//! All arrays are read side by side, a few rows at a time.
+//! The rows of a table whose columns come from several arrays: those of one NumPy file, or of two
+//! IDX files. All arrays are read in step, a few rows at a time.
 
 use crate::error::DataError;
 use crate::readers::arrays::array::{Layout, Role};
@@ -14,15 +14,13 @@ use std::sync::Arc;
 
 /// An array with a name, not yet read.
 pub(crate) struct NamedArray {
-    /// Names its column, or its columns with a number each; nothing if the file does not name it.
+    /// The column name, or the prefix of numbered columns. Empty if the file gives none.
     pub(crate) name: String,
-    /// How it lies there.
     pub(crate) layout: Layout,
-    /// Its items.
     pub(crate) data: Data,
 }
 
-/// Open arrays of as many rows each.
+/// Open arrays with the same number of rows.
 pub(crate) struct ArrayRows {
     path: Arc<str>,
     format: Format,
@@ -36,15 +34,15 @@ struct OpenArray {
     layout: Layout,
     role: Role,
     reader: ArrayReader,
-    /// Whether its items are read: not those of images that nobody needs.
+    /// False for images whose pixels are not needed.
     wanted: bool,
 }
 
 impl ArrayRows {
-    /// The table that `arrays` of the file `path` make. Images are read only with `pixels`.
+    /// The table made of the `arrays` of the file `path`. Images are read only if `pixels` is set.
     ///
     /// # Errors
-    /// No array, one that has no place in a table, or arrays of different lengths.
+    /// There is no array, one cannot be mapped to columns, or their lengths differ.
     pub(crate) fn open(
         path: &Arc<str>,
         format: Format,

@@ -1,8 +1,8 @@
-//! The files of MNIST and its kin: images in one file, their labels in another beside it.
+//! The IDX format of MNIST and similar data sets: images in one file, labels in another beside it.
 //! Source: LeCun, Cortes, Burges, "The MNIST database", section "File formats".
 //!
-//! In a folder that has `train-…` and `t10k-…` the data is the first; the other is named by the
-//! path of its images: `mnist/t10k-images-idx3-ubyte.gz`.
+//! In a folder with `train-…` and `t10k-…`, the first is read. The other is selected by the path of
+//! its images: `mnist/t10k-images-idx3-ubyte.gz`.
 
 use crate::error::DataError;
 use crate::readers::arrays::array::{Element, Layout};
@@ -15,7 +15,7 @@ use std::collections::HashSet;
 use std::io::{self, ErrorKind, Read};
 use std::path::PathBuf;
 
-/// What the names of both files have.
+/// The parts in which the names of the two files differ.
 const IMAGES: [&str; 2] = ["images", "idx3"];
 const LABELS: [&str; 2] = ["labels", "idx1"];
 
@@ -59,7 +59,8 @@ fn read_header(bytes: &mut dyn Read) -> io::Result<Layout> {
     Ok(Layout { element, big_endian: true, fortran: false, shape })
 }
 
-/// Puts labels beside their images. Of a folder with several sets the training data is kept, and the others are named.
+/// Pairs image files with their label files. Of a folder with several sets, keeps the training set
+/// and returns the names of the others.
 ///
 /// # Errors
 /// A folder with several sets of which none is the training data.
@@ -69,7 +70,7 @@ pub(crate) fn pairs(
 ) -> Result<(Vec<DataFile>, Vec<String>), DataError> {
     let mut seen = HashSet::new();
     let mut pairs: Vec<DataFile> = files.into_iter().map(pair).collect();
-    // A file may lie beside its packed self.
+    // A file may exist both plain and compressed.
     pairs.retain(|file| seen.insert(file.file_name().trim_end_matches(".gz").to_owned()));
     let Some(folder) = folder else { return Ok((pairs, Vec::new())) };
     let is_training = |file: &DataFile| file.file_name().contains("train");
@@ -89,7 +90,7 @@ pub(crate) fn pairs(
     }
 }
 
-/// The address of the labels that belong to the images at `address`.
+/// The URL of the labels for the images at `address`.
 pub(crate) fn labels_of(address: &str) -> Option<String> {
     let (folder, name) = address.rsplit_once('/')?;
     let labels = name.replace(IMAGES[0], LABELS[0]).replace(IMAGES[1], LABELS[1]);

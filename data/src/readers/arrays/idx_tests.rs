@@ -1,4 +1,4 @@
-//! The files of MNIST, in a small format.
+//! Tests with miniature MNIST files.
 
 use crate::testing::{Folder, damage};
 use flate2::{Compression, write::GzEncoder};

@@ -1,4 +1,4 @@
-//! The header of NumPy's `.npy` files, which tells how the array behind it lies.
+//! The header of NumPy's `.npy` files, which describes the layout of the array after it.
 //! Source: NEP 1, "A simple file format for NumPy arrays".
 
 use crate::readers::arrays::array::{Element, Layout};
@@ -7,10 +7,9 @@ use std::io::{self, ErrorKind, Read};
 /// The longest header accepted; NumPy itself stops at 10,000 bytes.
 const HEADER_BYTES_MAX: usize = 1 << 16;
 
-/// What a file starts with.
 pub(crate) const MARK: &[u8] = b"\x93NUMPY";
 
-/// A header: how the array lies, or why its items are not read here, and how long the header was.
+/// A parsed header: the layout, or why the array is unsupported, and the header's length.
 pub(crate) struct Header {
     pub(crate) layout: Result<Layout, String>,
     pub(crate) bytes: u64,
@@ -64,7 +63,7 @@ fn layout(header: &str) -> io::Result<Result<Layout, String>> {
     Ok(element(kind.trim_start_matches(['<', '>', '|', '='])).map(layout))
 }
 
-/// The element that a type such as `f8` or `M8[ns]` stands for.
+/// Parses a dtype such as `f8` or `M8[ns]`.
 fn element(kind: &str) -> Result<Element, String> {
     let size = kind.get(1..).and_then(|size| size.parse().ok());
     match (kind.chars().next(), size) {

@@ -19,14 +19,14 @@ use std::io::{self, Read};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Names that people give to what is to be predicted.
+/// Common names of a target array.
 const TARGETS: [&str; 6] = ["y", "label", "labels", "target", "targets", "class"];
 
-/// Words for parts of the data; the first of each three is how it is named in messages.
+/// Names of the data subsets. Messages use the first of each group.
 const PARTS: [[&str; 3]; 3] =
     [["train", "training", "tr"], ["test", "testing", "te"], ["val", "valid", "validation"]];
 
-/// An array, or why its items are not read.
+/// An array in a file. Its `layout` is an error if the array is unsupported.
 struct Found {
     name: String,
     layout: Result<Layout, String>,
@@ -38,17 +38,18 @@ pub(crate) fn open(file: &DataFile, pixels: bool) -> Result<ArrayRows, DataError
     ArrayRows::open(&file.name, Format::Numpy, table(file)?.0, pixels)
 }
 
-/// The arrays of `file` that have no place in its table, each with the reason.
+/// The arrays of `file` that are not part of its table, each with the reason.
 pub(crate) fn left_out(file: &DataFile) -> Result<Vec<String>, DataError> {
     Ok(table(file)?.1)
 }
 
-/// Whether a column is the natural target of a table of arrays.
+/// Whether a column is the default target of a table of arrays.
 pub(crate) fn is_target(name: &str) -> bool {
     TARGETS.iter().any(|target| target.eq_ignore_ascii_case(name))
 }
 
-/// Files that hold the columns of one table as one file, if they are named so; else as they are.
+/// Groups `.npy` files into one table if one of them is named like a target. Otherwise returns them
+/// unchanged.
 pub(crate) fn beside_each_other(mut files: Vec<DataFile>) -> Vec<DataFile> {
     let arrays = files.iter().all(|file| file.file_name().ends_with(".npy"));
     let has_target = files.iter().any(|file| is_target(&split_part(&stem(file)).0));
@@ -64,7 +65,7 @@ fn stem(file: &DataFile) -> String {
     stem.to_string_lossy().into_owned()
 }
 
-/// `x_train` is `x` of the part `train`.
+/// Splits `x_train` into `x` and the subset `train`.
 fn split_part(name: &str) -> (String, Option<&'static str>) {
     let mut part = None;
     let words = name.split(['_', '-', '.', ' ']).filter(|word| {
@@ -119,7 +120,7 @@ fn table(file: &DataFile) -> Result<(Vec<NamedArray>, Vec<String>), DataError> {
     Ok((table, left_out))
 }
 
-/// The part that the path names; without one the training data, if parts have names.
+/// The subset that the path names. By default the training data, if the arrays name subsets.
 fn wanted_part(file: &DataFile, all: &[Found]) -> Result<Option<&'static str>, DataError> {
     let has = |part| all.iter().any(|found| split_part(&found.name).1 == Some(part));
     let Some(word) = &file.part else { return Ok(Some("train").filter(|part| has(part))) };
@@ -134,7 +135,7 @@ fn wanted_part(file: &DataFile, all: &[Found]) -> Result<Option<&'static str>, D
     }
 }
 
-/// All arrays of `file` and of those beside it. That of a single `.npy` file has no name.
+/// All arrays of `file` and its companion files. The array of a lone `.npy` file has no name.
 fn arrays(file: &DataFile) -> Result<Vec<Found>, DataError> {
     if file.beside.is_empty() {
         let mut input = Input::open(file)?;

@@ -1,4 +1,4 @@
-//! Arrays as NumPy writes them, packed and plain, in all orders of their bytes.
+//! Tests of NumPy arrays: compressed and plain, in every byte order and memory order.
 
 use crate::testing::{Folder, damage, zip};
 
@@ -13,7 +13,7 @@ fn npy(kind: &str, fortran: bool, shape: &str, items: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// An `.npz` file, packed as `savez_compressed` does, or plain.
+/// An `.npz` file, compressed like `savez_compressed` or plain.
 fn npz(arrays: &[(&str, Vec<u8>)], packed: bool) -> Vec<u8> {
     let names: Vec<String> = arrays.iter().map(|(name, _)| format!("{name}.npy")).collect();
     let arrays = names.iter().zip(arrays).map(|(name, (_, array))| (&name[..], array.clone()));

@@ -16,7 +16,7 @@ use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts
 use crate::source::data_file::DataFile;
 use std::collections::BTreeMap;
 
-/// More summaries and notes in a row than this are data.
+/// A longer run of summary and note rows than this is data, not a footer.
 const FOOTER_MAX: usize = 30;
 
 pub(crate) struct CsvRows {
@@ -27,17 +27,17 @@ pub(crate) struct CsvRows {
     header: Option<Record>,
     /// The next record, unless the file has ended.
     record: Option<Record>,
-    /// The line on which the record before it ended.
+    /// The line on which the previous record ended.
     previous_line: u64,
     /// Records that are a footer if no row follows them, with their lines.
     footer: Vec<(Record, u64)>,
-    /// How often each summary label came up; one that recurs is a category.
+    /// How often each summary label occurred. One that recurs is a category.
     labels: BTreeMap<&'static str, u64>,
-    /// By what they are, in singular and plural.
+    /// The skipped records, keyed by their description in singular and plural.
     skipped: BTreeMap<[&'static str; 2], Examples>,
 }
 
-/// A chunk in the making.
+/// A chunk under construction.
 #[derive(Default)]
 struct Batch {
     columns: Vec<Texts>,
@@ -49,7 +49,7 @@ struct Batch {
 
 impl CsvRows {
     /// # Errors
-    /// An empty file, or names that do not tell the columns apart.
+    /// The file is empty, or its column names are not unique.
     pub(crate) fn open(file: &DataFile, dialect: Dialect) -> Result<Self, DataError> {
         let (mut records, mut record) = (Records::open(file, dialect.syntax)?, Record::default());
         for _ in 0..=dialect.title_rows {
@@ -92,13 +92,13 @@ impl CsvRows {
         })
     }
 
-    /// Whether a record has a cell for each column; blank cells at its end do no harm.
+    /// Whether a record has a cell for each column. Extra blank cells at its end are allowed.
     fn is_whole(&self, record: &Record) -> bool {
         let width = self.heads.len();
         record.len() == width || record.len() > width && record.iter().skip(width).all(is_blank)
     }
 
-    /// What a record is, if it is not a row.
+    /// If the record is not a data row, its description in singular and plural.
     fn noise(&self, record: &Record) -> Option<[&'static str; 2]> {
         if record.iter().all(is_blank) {
             return (!self.dialect.keeps_all_rows || !self.is_whole(record))
@@ -207,7 +207,7 @@ fn label_of(record: &Record) -> Option<&'static str> {
     summary_label(record.iter().find(|cell| !is_blank(cell))?)
 }
 
-/// Without what keeps a spreadsheet from evaluating it: `'=1+1`, `="007"`.
+/// Removes the escapes that keep a spreadsheet from evaluating a cell: `'=1+1`, `="007"`.
 #[inline]
 fn text_of(cell: &str, dialect: Dialect) -> &str {
     match cell.as_bytes() {

@@ -1,4 +1,4 @@
-//! Text tables as people have them: what is taken, and the exact words for what is refused.
+//! Tests of realistic text tables: what is accepted, and the exact messages for what is rejected.
 
 use crate::error::DataError;
 use crate::source::Source;

@@ -1,4 +1,4 @@
-//! How a text table is written: as stated, or as its first records show.
+//! The dialect of a text table: as configured, or sniffed from its first records.
 
 use crate::error::DataError;
 use crate::readers::delimited::header::{self, is_value, usual_width};
@@ -11,10 +11,10 @@ use std::collections::HashSet;
 pub(crate) const SAMPLE_RECORDS: usize = 100;
 const SAMPLE_BYTES: usize = 1 << 20;
 
-/// The delimiters that are inferred; of equals the first.
+/// The candidate delimiters. On a tie the first wins.
 const DELIMITERS: &[u8] = b",;\t| ";
 
-/// How lines become cells.
+/// How lines are split into cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Syntax {
     pub(crate) delimiter: u8,
@@ -33,7 +33,7 @@ impl Syntax {
         Self { delimiter: b',', quoting: true, aligned: false, legacy: false, verbatim: false };
 }
 
-/// How a text table is written.
+/// The syntax and header structure of a text table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Dialect {
     pub(crate) syntax: Syntax,
@@ -45,12 +45,12 @@ pub(crate) struct Dialect {
     pub(crate) row_names: bool,
     /// Empty cells at the end of the header that rows do not have.
     pub(crate) header_excess: usize,
-    /// Whether empty rows and totals are rows, as they are for prediction.
+    /// Whether empty rows and totals are kept as rows, as they are for prediction.
     pub(crate) keeps_all_rows: bool,
 }
 
 impl Dialect {
-    /// A record with one of the folded column `names` is the header.
+    /// Sniffs the dialect. A record with one of the case-folded column `names` is the header.
     pub(crate) fn notice(
         file: &DataFile,
         source: &Source,
@@ -90,16 +90,16 @@ impl Dialect {
     }
 }
 
-/// The first records in one syntax.
+/// The first records, parsed with one candidate syntax.
 struct Candidate {
     syntax: Syntax,
     sample: Vec<Record>,
-    /// The record that has an expected name.
+    /// The index of the record that has an expected column name.
     named: Option<usize>,
     fitness: Fitness,
 }
 
-/// How much a sample looks like a table, the weightiest criterion first.
+/// How much a sample looks like a table. The fields are compared in order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Fitness {
     has_name: bool,
@@ -134,7 +134,8 @@ impl Candidate {
         Ok(Self { syntax, sample, named, fitness })
     }
 
-    /// Blanks occur within cells too, and any absent delimiter makes a regular single column.
+    /// Whether this candidate should replace `rival`. Spaces also occur within cells, and any
+    /// absent delimiter gives a regular single column.
     fn is_convincing(&self, rival: &Self) -> bool {
         let Fitness { has_name, has_columns, regular, values, .. } = self.fitness;
         let is_regular =
@@ -149,7 +150,7 @@ impl Candidate {
     }
 }
 
-/// The delimiter that `words` stand for: the character itself, `\t` as it is typed, or its name.
+/// Parses a delimiter: the character itself, the escape `\t`, or a name such as `tab`.
 pub fn delimiter_named(words: &str) -> Option<char> {
     let mut letters = words.chars();
     if let (Some(letter), None) = (letters.next(), letters.next()) {

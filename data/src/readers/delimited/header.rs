@@ -4,7 +4,7 @@ use crate::cell::{folded, number};
 use crate::readers::delimited::record::Record;
 use std::collections::{BTreeMap, HashSet};
 
-/// The most common number of cells; of equals, that of the earliest record with several.
+/// The most common number of cells. A tie goes to the earliest record with several cells.
 pub(crate) fn usual_width(sample: &[Record]) -> usize {
     let mut counts = BTreeMap::new();
     sample.iter().for_each(|record| *counts.entry(record.len()).or_insert(0) += 1);
@@ -32,7 +32,7 @@ pub(crate) fn is_value(cell: &str) -> bool {
         || number::parse(cell, '.').is_some()
 }
 
-/// The record that has one of the folded `names`, if what stands above it is not data.
+/// The index of the record with one of the case-folded `names`, if nothing above it is data.
 pub(crate) fn by_name(sample: &[Record], names: &HashSet<String>) -> Option<usize> {
     let has_name = |at: &usize| sample[*at].iter().any(|cell| names.contains(&folded(cell.trim())));
     let first = (0..sample.len()).find(has_name)?;
@@ -82,7 +82,7 @@ pub(crate) fn has_row_names(table: &[Record], are_quoted: impl FnOnce() -> bool)
             || are_quoted())
 }
 
-/// How many empty cells the header ends with that no row has.
+/// The number of trailing empty header cells that no row has.
 pub(crate) fn excess(table: &[Record]) -> usize {
     let [header, rows @ ..] = table else { return 0 };
     let width = rows.iter().map(Record::len).max().unwrap_or(header.len());
@@ -100,7 +100,7 @@ pub(crate) fn has_header(sample: &[Record]) -> bool {
         match cell.trim() {
             "" => {}
             cell if is_value(cell) => cells += usize::from(!counts),
-            // The word for a class comes again, a name does not.
+            // A class label recurs in its column; a column name does not.
             cell if column().any(|other| other == cell) => cells += 1,
             _ => {
                 let mut filled = column().filter(|cell| !cell.is_empty()).peekable();
@@ -111,8 +111,7 @@ pub(crate) fn has_header(sample: &[Record]) -> bool {
     cells == 0 || names > cells
 }
 
-/// Whether the numbers of a record go up by one, as the years of a table or the columns that
-/// nobody named do.
+/// Whether a record's numbers go up by one, as years or default column names do.
 fn counts_up(record: &Record) -> bool {
     let numbers: Vec<i64> = record.iter().filter_map(|cell| cell.trim().parse().ok()).collect();
     numbers.len() > 2 && numbers.windows(2).all(|pair| pair[0].checked_add(1) == Some(pair[1]))

@@ -1,5 +1,5 @@
-//! Text with one kind of line end, checked line by line: of bounded length, quotes closed.
-//! The CSV reader behind it then counts lines as an editor does, whatever wrote the file.
+//! Normalises line endings, and checks that lines have a bounded length and that quotes are closed.
+//! Line numbers then match an editor's, whatever wrote the file.
 
 use crate::readers::delimited::dialect::Syntax;
 use crate::readers::delimited::quotes::Quotes;
@@ -9,13 +9,13 @@ use thiserror::Error;
 /// The longest line accepted: a million cells of 64 bytes.
 pub(crate) const LINE_BYTES_MAX: usize = 64 << 20;
 
-/// A line that is no line of text; travels inside an [`io::Error`].
+/// An invalid line. It is wrapped in an [`io::Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(crate) enum LineError {
     /// Over [`LINE_BYTES_MAX`].
     #[error("line {0} is too long")]
     TooLong(u64),
-    /// The text ends within the quotes that open here.
+    /// The quote that opens on this line is never closed.
     #[error("the quote of line {0} is not closed")]
     OpenQuote(u64),
 }
@@ -24,12 +24,12 @@ pub(crate) enum LineError {
 pub(crate) struct Lines<R> {
     inner: R,
     line: Vec<u8>,
-    /// Of the current line, from 1.
+    /// The current line number, from 1.
     pub(crate) number: u64,
     pub(crate) quotes: Quotes,
-    /// `\r` in files of old Macs.
+    /// `\r` in classic Mac OS files.
     terminator: u8,
-    /// Since the start of the record, which a quote may continue over lines.
+    /// Bytes since the start of the record, which may span lines inside quotes.
     record_bytes: usize,
 }
 

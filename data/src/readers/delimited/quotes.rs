@@ -1,4 +1,4 @@
-//! Follows the quotes of a text line by line, and rewrites to RFC 4180 what other writers do:
+//! Tracks quoting line by line, and rewrites other writers' conventions to RFC 4180:
 //! backslash escapes (Spark, R), blanks before a quote, columns aligned by runs of spaces.
 
 use crate::readers::delimited::dialect::Syntax;
@@ -8,7 +8,7 @@ const QUOTE: u8 = b'"';
 #[derive(Debug)]
 pub(crate) struct Quotes {
     syntax: Syntax,
-    /// The line of the quote that the text is within.
+    /// The line on which the currently open quote started.
     pub(crate) open_since: Option<u64>,
     /// Whether a quoted cell has spanned lines, or had text after its closing quote.
     pub(crate) may_be_stray: bool,
@@ -20,11 +20,11 @@ enum State {
     CellStart,
     Plain,
     Quoted,
-    /// After the closing quote, or after the first of two that stand for one.
+    /// After the closing quote, or after the first of a doubled quote.
     AfterQuote,
 }
 
-/// How well a line reads; less is better.
+/// How well a line parses; lower is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Outcome {
     is_malformed: bool,
@@ -36,7 +36,8 @@ impl Quotes {
         Self { syntax, open_since: None, may_be_stray: false, rewritten: Vec::new() }
     }
 
-    /// Takes the next line, without its end. A backslash escapes only if the line reads better for it.
+    /// Processes the next line, without its terminator. A backslash is an escape only if the line
+    /// then parses better.
     pub(crate) fn follow(&mut self, line: &mut Vec<u8>, number: u64) {
         let has_quotes = self.syntax.quoting && memchr::memchr(QUOTE, line).is_some();
         if !has_quotes && !self.syntax.aligned {

@@ -10,7 +10,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Takes a line without quotes.
+    /// Splits a line that has no quotes.
     pub(crate) fn split(&mut self, line: &str, delimiter: u8) {
         line.clone_into(&mut self.text);
         self.ends.clear();

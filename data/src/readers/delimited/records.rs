@@ -1,5 +1,5 @@
-//! The records of a CSV file one after the other, each with the line where it starts.
-//! Knows quoting and delimiters, never what a cell means.
+//! Reads the records of a CSV file in order, each with its starting line. Handles quoting and
+//! delimiters, but does not interpret cells.
 
 use crate::error::DataError;
 use crate::readers::delimited::dialect::Syntax;
@@ -140,7 +140,7 @@ impl Records {
     }
 }
 
-/// The file was checked when it was found, but may have changed.
+/// The encoding was checked when the file was opened, but the file may have changed.
 fn text(bytes: &[u8]) -> io::Result<&str> {
     str::from_utf8(bytes).map_err(io::Error::other)
 }

@@ -21,8 +21,8 @@ const COLUMNS_MAX: u32 = 1 << 14;
 
 type Workbook = Xlsx<BufReader<File>>;
 
-/// The sheet named by `file#sheet` or by `stated`; else the first visible one that has one of the
-/// columns `names`, or any cell.
+/// Converts the sheet named by `file#sheet` or by `stated`. By default, the first visible sheet
+/// that has one of the columns `names`, or else any cell.
 pub(crate) fn to_csv(
     mut file: DataFile,
     stated: Option<&str>,
@@ -119,7 +119,7 @@ fn totals_row(book: &mut Workbook, sheet: &str) -> Result<Option<u32>, XlsxError
     Ok(total.filter(|row| *row == last))
 }
 
-/// A cell that is merged with those below it stands in each of their rows.
+/// A vertically merged cell is repeated in each of its rows.
 fn convert(
     book: &mut Workbook,
     sheet: &str,
@@ -134,7 +134,7 @@ fn convert(
     let merged = book.merge_cells_by_sheet_name(sheet)?;
     let last_rows: HashMap<_, _> = merged.iter().map(|it| (it.start, it.end.0)).collect();
     let mut out = BufWriter::new(NamedTempFile::new()?);
-    // The text of each column, and the last row that it holds for.
+    // The text of each column, and the last row that it applies to.
     let mut cells = vec![(String::new(), 0); (right + 1).saturating_sub(left) as usize];
     let mut write = |cells: &[(String, u32)], row: u32| {
         let texts = cells.iter().map(|(text, last)| if row <= *last { &**text } else { "" });

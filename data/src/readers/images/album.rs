@@ -1,8 +1,7 @@
-//! Images in files of their own. In a folder with a folder for each class, the class is the label
-//! of an image.
+//! Image files in a folder. With one subfolder per class, the subfolder's name is the label.
 //!
-//! In a folder with `train` and `test` (or `val`) in it the data is the first; the others are named
-//! by their own path: `photos/test`.
+//! In a folder with `train` and `test` (or `val`), `train` is read. The others are selected by
+//! their own path: `photos/test`.
 
 use crate::error::DataError;
 use crate::examples::Examples;
@@ -14,27 +13,26 @@ use crate::source::locate::entries;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// Folders within folders that are looked into.
+/// The maximum depth of subfolders that are searched.
 const DEPTH_MAX: usize = 16;
 
-/// Images that are rows of a table.
+/// Image files that form the rows of a table.
 #[derive(Debug, Clone)]
 pub(crate) struct Album {
-    /// The folder that holds all.
     pub(crate) root: PathBuf,
     pub(crate) survey: Survey,
-    /// The names of the classes; none if the images lie side by side.
+    /// The class names; empty if the images are not in subfolders.
     pub(crate) classes: Vec<String>,
     /// Each image, and its class.
     pub(crate) images: Vec<(PathBuf, usize)>,
     /// Files that are neither PNG nor JPEG.
     pub(crate) skipped: Examples,
-    /// The folders of other parts beside the training data: `test`.
+    /// The folders of other subsets beside the training data, such as `test`.
     pub(crate) others: Vec<String>,
 }
 
 impl Album {
-    /// The images in `folder` and in the folders there; `None` if there is no image.
+    /// The images in `folder` and its subfolders; `None` if there are none.
     pub(crate) fn in_folder(
         folder: &Path,
         size: Option<[u32; 2]>,
@@ -63,7 +61,7 @@ impl Album {
         }
     }
 
-    /// The images `paths`; those that lie in folders of `root` have these as their classes.
+    /// The images at `paths`. Each one's class is the subfolder of `root` that contains it.
     pub(crate) fn of(
         root: &Path,
         paths: Vec<PathBuf>,
@@ -82,7 +80,7 @@ impl Album {
             let mut inner = path.strip_prefix(root).unwrap_or(&path).components();
             let first = inner.next().map(|it| it.as_os_str().to_string_lossy().into_owned());
             let class = first.filter(|_| inner.next().is_some()).unwrap_or_default();
-            // Images of one class follow each other.
+            // Images of one class are adjacent, so search from the end.
             let known = classes.iter().rposition(|other| *other == class);
             images.push((path, known.unwrap_or(classes.len())));
             if known.is_none() {
@@ -102,7 +100,7 @@ impl Album {
         })
     }
 
-    /// What all images take on the disk.
+    /// The total size of the image files.
     pub(crate) fn bytes(&self) -> u64 {
         let sizes = self.images.iter().map(|(path, _)| path.metadata().map_or(0, |it| it.len()));
         sizes.sum()
@@ -120,7 +118,7 @@ fn undecodable(root: &Path, sample: impl Iterator<Item = ImageFile>) -> DataErro
     DataError::NoImages { path: root.display().to_string(), images }
 }
 
-/// How people find an image: by its path in the folder of all.
+/// An image's name in messages: its path relative to `root`.
 pub(crate) fn name(root: &Path, path: &Path) -> String {
     path.strip_prefix(root).unwrap_or(path).display().to_string()
 }
@@ -145,7 +143,7 @@ fn collect(
     skipped: &mut Examples,
 ) -> Result<(), DataError> {
     for path in entries(folder, &folder.display().to_string())? {
-        // Names are cheaper to look at than files.
+        // Check the name first, which is cheaper than opening the file.
         let name = path.to_string_lossy();
         if is_picture(&name) || path.extension().is_none() && has_picture(&path) {
             images.push(path);

@@ -1,5 +1,4 @@
-//! Decodes many images at once, on all processors. The result does not depend on how many there
-//! are.
+//! Decodes images in parallel on all cores. The result does not depend on the thread count.
 
 use crate::examples::Examples;
 use crate::readers::images::picture::{ImageSpec, Picture};
@@ -12,7 +11,7 @@ use std::thread;
 
 /// An image that is still to be decoded.
 pub(crate) trait Encoded: Sync {
-    /// How people find it.
+    /// Its name in messages.
     fn name(&self) -> String;
     /// Its bytes as PNG or JPEG.
     fn bytes(&self) -> io::Result<Cow<'_, [u8]>>;
@@ -34,7 +33,7 @@ impl Encoded for ImageFile {
     }
 }
 
-/// Decodes `image`, or says why that is none.
+/// Reads and decodes `image`. An I/O error or a panic becomes a message.
 pub(crate) fn guarded<T>(
     image: &impl Encoded,
     decode: impl FnOnce(&[u8]) -> Result<T, String>,
@@ -44,12 +43,12 @@ pub(crate) fn guarded<T>(
         ErrorKind::IsADirectory => "names no file".to_owned(),
         _ => error.to_string(),
     })?;
-    // A damaged image is a mistake also where its decoder gives up.
+    // A decoder may panic on a corrupt image.
     let decoded = catch_unwind(AssertUnwindSafe(|| decode(&bytes)));
     decoded.unwrap_or_else(|_| Err("it is malformed".to_owned()))
 }
 
-/// The pixels of `images`, one after the other, or all that are none.
+/// The concatenated pixels of `images`, or the images that failed to decode.
 pub(crate) fn decode_all<T: Encoded>(images: &[T], spec: ImageSpec) -> Result<Vec<u8>, Examples> {
     let mut pixels = vec![0; images.len() * spec.size.bytes()];
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
@@ -78,7 +77,7 @@ fn decode_into<T: Encoded>(pixels: &mut [u8], images: &[T], spec: ImageSpec) -> 
     broken
 }
 
-/// Counts `more` mistakes with those in `all`.
+/// Adds the failures in `more` to `all`.
 pub(crate) fn add_all(all: &mut Examples, more: Examples) {
     let unnamed = more.count.saturating_sub(more.first.len() as u64);
     more.first.into_iter().for_each(|example| all.add(|| example));

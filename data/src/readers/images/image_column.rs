@@ -1,5 +1,5 @@
-//! Tables with a column of paths to images: the images stand in its place. Paths are relative to
-//! the folder of the table, or to a folder in it.
+//! Replaces a table's column of image paths with the images. Paths are relative to the table's
+//! folder, or to one of its subfolders.
 
 use crate::error::DataError;
 use crate::readers::chunk_rows::chunk_rows;
@@ -10,8 +10,8 @@ use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts
 use crate::source::locate::entries;
 use std::path::{Path, PathBuf};
 
-/// The columns of `rows` that name images, some of which are there. Those that are not are told when
-/// all are read.
+/// Detects the columns of `rows` that hold image paths, at least some of which exist. Missing
+/// images are reported when all are read.
 pub(crate) fn notice(
     rows: &mut dyn Rows,
     folder: &Path,
@@ -37,11 +37,11 @@ pub(crate) fn notice(
     Ok(found)
 }
 
-/// The folder of a table, and those in it.
+/// The folder of a table, and its subfolders.
 struct Folders {
     own: PathBuf,
     inner: Vec<PathBuf>,
-    /// Where images must lie, if not anywhere.
+    /// If set, images must be inside this folder.
     within: Option<PathBuf>,
 }
 
@@ -50,13 +50,13 @@ impl Folders {
         let listed = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
         let mut inner = entries(listed, "").unwrap_or_default();
         inner.retain(|path| path.is_dir());
-        // If the folder is none, nothing lies in it.
+        // If the folder does not exist, no path is inside it.
         let within =
             within.map(|folder| folder.canonicalize().unwrap_or_else(|_| folder.to_owned()));
         Self { own: folder.to_owned(), inner, within }
     }
 
-    /// The file that a cell names, if it may be read.
+    /// The file that a cell names; an empty path if it is outside the allowed folder.
     fn find(&self, text: &str) -> PathBuf {
         let path = self.look(text);
         let is_within = |within: &PathBuf| {
@@ -65,8 +65,8 @@ impl Folders {
         if self.within.as_ref().is_none_or(is_within) { path } else { PathBuf::new() }
     }
 
-    /// The file that a cell names, also as Windows writes it, or without the only folder that has
-    /// it.
+    /// Resolves a cell to a file. Also accepts backslashes, and a path relative to a subfolder if
+    /// only one has it.
     fn look(&self, text: &str) -> PathBuf {
         let path = self.own.join(text);
         if text.is_empty() || path.is_file() {
@@ -82,7 +82,7 @@ impl Folders {
     }
 }
 
-/// Rows with images in the place of their paths.
+/// Rows whose image paths are replaced with the images.
 pub(crate) struct ImageColumns {
     rows: Box<dyn Rows>,
     folders: Folders,
@@ -90,12 +90,13 @@ pub(crate) struct ImageColumns {
     heads: Vec<ColumnHead>,
     /// The image columns, by position.
     specs: Vec<(usize, ImageSpec)>,
-    /// A chunk, and how many of its rows have been given.
+    /// The current chunk, and how many of its rows have been returned.
     open: Option<(Chunk, usize)>,
 }
 
 impl ImageColumns {
-    /// `columns` of `rows` become images of these sizes, which are read only with `pixels`.
+    /// Turns `columns` of `rows` into images of the given sizes. They are decoded only if `pixels`
+    /// is set.
     pub(crate) fn new(
         rows: Box<dyn Rows>,
         columns: &[(String, Survey)],

@@ -1,5 +1,5 @@
-//! The rows of a table whose images lie in files of their own: the column `image`, and the column
-//! `label` if each class has a folder.
+//! The rows of an image folder: the column `image`, and the column `label` if each class has a
+//! subfolder.
 
 use crate::error::DataError;
 use crate::readers::chunk_rows::chunk_rows;
@@ -9,7 +9,7 @@ use crate::rows::{Cells, Chunk, ColumnHead, Form, PlaceUnit, Places, Rows, Texts
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Images, of which some have been read.
+/// Reads an image folder in chunks.
 pub(crate) struct ImageRows {
     path: Arc<str>,
     album: Arc<Album>,
@@ -19,7 +19,7 @@ pub(crate) struct ImageRows {
 }
 
 impl ImageRows {
-    /// The images of `album`, which people know by `path`. Without `pixels` no file is opened.
+    /// `path` is the folder's name in messages. Unless `pixels` is set, no file is opened.
     pub(crate) fn open(path: Arc<str>, album: Arc<Album>, pixels: bool) -> Self {
         let mut heads = vec![ColumnHead {
             name: "image".to_owned(),

@@ -1,4 +1,4 @@
-//! Images as people have them: a folder for each class, side by side, or named in a table.
+//! Tests of image inputs: a folder per class, a flat folder, or paths in a table.
 
 use crate::testing::{Folder, damage, png, read};
 
@@ -138,7 +138,7 @@ fn jpeg_images_are_read_in_grey_and_in_colours() {
     let (grey, colours) =
         (include_bytes!("../../../tests/grey.jpg"), include_bytes!("../../../tests/colours.jpg"));
     let folder = Folder::with(&[("grey.jpg", grey), ("colours.jpg", colours)]);
-    // Eight by eight pixels of one colour each, of which some have moved by one.
+    // Each image is 8 × 8 pixels of one colour, up to JPEG rounding.
     assert_eq!(folder.read("grey.jpg").unwrap().rows[0][0], format!("{:?}", [100; 64]));
     let told = folder.read("colours.jpg").unwrap().rows[0][0].clone();
     let pixels: Vec<i32> =
@@ -146,7 +146,7 @@ fn jpeg_images_are_read_in_grey_and_in_colours() {
     assert_eq!(pixels.len(), 8 * 8 * 3);
     let near = |pixel: &[i32]| pixel.iter().zip([200, 100, 50]).all(|(a, b)| (a - b).abs() < 4);
     assert!(pixels.chunks(3).all(near), "{told}");
-    // A partial file would be filled up with grey by the decoder.
+    // The decoder would pad a truncated file with grey.
     folder.write("colours.jpg", &colours[..colours.len() - 5]);
     assert!(folder.mistake("colours.jpg").contains("it is truncated"));
 }

@@ -1,4 +1,4 @@
-//! Turns an image as its EXIF orientation says, which is how viewers show it.
+//! Rotates and flips an image according to its EXIF orientation, as viewers do.
 
 use crate::rows::ImageSize;
 use exif::{In, Reader, Tag};
@@ -8,7 +8,7 @@ use exif::{In, Reader, Tag};
 pub(crate) struct Orientation(u32);
 
 impl Orientation {
-    /// Upright without usable metadata.
+    /// Defaults to upright if there is no usable metadata.
     pub(crate) fn of(exif: Option<&[u8]>) -> Self {
         let value = || {
             let read = Reader::new().continue_on_error(true).read_raw(exif?.to_vec());

@@ -1,4 +1,4 @@
-//! Decodes one PNG or JPEG image and gives it the size that all images of a column have.
+//! Decodes one PNG or JPEG image, and converts it to the common size of its column.
 
 use crate::readers::images::orientation::Orientation;
 use crate::readers::images::resize::resize;
@@ -10,7 +10,7 @@ use zune_jpeg::JpegDecoder;
 use zune_jpeg::zune_core::colorspace::ColorSpace;
 use zune_jpeg::zune_core::options::DecoderOptions;
 
-/// More than any camera takes; keeps a damaged header from claiming all memory.
+/// More than any camera produces. Keeps a corrupt header from exhausting memory.
 const PIXELS_MAX: usize = 1 << 28;
 
 const PNG: &[u8] = b"\x89PNG";
@@ -41,9 +41,9 @@ pub(crate) struct ImageSpec {
 
 /// What one image contributes to the [`ImageSpec`] of its set.
 pub(crate) struct Probe {
-    /// As shown.
+    /// After EXIF orientation is applied.
     pub(crate) size: ImageSize,
-    /// The extremes of a 16-bit image.
+    /// The minimum and maximum sample of a 16-bit image.
     pub(crate) range: Option<(u16, u16)>,
     /// Whether it would vanish on white; `None` if it is opaque.
     pub(crate) is_white_on_transparent: Option<bool>,
@@ -80,13 +80,11 @@ impl Probe {
 /// A decoded image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Picture {
-    /// Its own size.
     pub(crate) size: ImageSize,
-    /// Its pixels.
     pub(crate) bytes: Vec<u8>,
 }
 
-/// Whether a name ends as those of images do that are read here.
+/// Whether a name has the extension of a supported image format.
 pub(crate) fn is_picture(name: &str) -> bool {
     ends_in(name, &["png", "jpg", "jpeg", "jfif", "jpe"])
 }
@@ -96,13 +94,13 @@ fn ends_in(name: &str, ends: &[&str]) -> bool {
     end.is_some_and(|end| ends.contains(&end.as_str()))
 }
 
-/// Whether `bytes` start as an image does.
+/// Whether `bytes` start with the PNG or JPEG signature.
 pub(crate) fn starts_as_picture(bytes: &[u8]) -> bool {
     bytes.starts_with(PNG) || bytes.starts_with(JPEG)
 }
 
 impl Picture {
-    /// Decodes the image in `bytes`, or says why that is none.
+    /// Decodes the image in `bytes`. The error is a reason for the user.
     pub(crate) fn decode(bytes: &[u8], tone: Option<Tone>) -> Result<Self, String> {
         let (Self { size, bytes }, orientation) = match bytes {
             _ if bytes.starts_with(PNG) => png(bytes, tone),
@@ -116,7 +114,7 @@ impl Picture {
         })
     }
 
-    /// The pixels of the image in another size, grey or in colours.
+    /// The pixels, resized and converted to the channels of `size`.
     pub(crate) fn sized(self, size: ImageSize) -> Vec<u8> {
         let bytes = match (self.size.channels, size.channels) {
             (1, 3) => self.bytes.iter().flat_map(|grey| [*grey; 3]).collect(),
@@ -128,7 +126,7 @@ impl Picture {
     }
 }
 
-/// How bright a colour is. Source: ITU-R BT.601.
+/// The luma of an RGB pixel. Source: ITU-R BT.601.
 fn grey(pixel: &[u8]) -> u8 {
     let [red, green, blue] = [pixel[0], pixel[1], pixel[2]].map(u32::from);
     ((299 * red + 587 * green + 114 * blue + 500) / 1000) as u8
@@ -232,7 +230,7 @@ fn open_jpeg(bytes: &[u8]) -> Result<(Jpeg<'_>, ImageSize, Orientation), String>
 }
 
 fn jpeg(bytes: &[u8]) -> Result<(Picture, Orientation), String> {
-    // The decoder fills up what is missing with grey.
+    // The decoder would pad missing data with grey.
     if !has_end(bytes) {
         return Err("it is truncated".to_owned());
     }

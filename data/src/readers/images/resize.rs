@@ -1,16 +1,16 @@
-//! Gives an image another size, first its rows and then its columns. Every new pixel is the mean of
-//! the old ones around it, and the nearer ones count more, so that nothing flickers when an image
-//! shrinks. Source: Turkowski, "Filters for common resampling tasks" (1990), triangle filter.
+//! Resizes an image with a separable triangle (bilinear) filter, first horizontally and then
+//! vertically. The filter widens when downscaling, which avoids aliasing. Source: Turkowski,
+//! "Filters for common resampling tasks" (1990).
 
 use crate::rows::ImageSize;
 
-/// The old pixels that make a new one: the first, and how much each of them counts.
+/// The filter taps of one output pixel: the first source pixel, and the weights from there on.
 struct Share {
     first: usize,
     weights: Vec<f32>,
 }
 
-/// The pixels of an image `from` one size `to` another; both have as many channels.
+/// Resizes `pixels` from one size to another with the same number of channels.
 pub(crate) fn resize(pixels: &[u8], from: ImageSize, to: ImageSize) -> Vec<u8> {
     let channels = to.channels as usize;
     let row = from.width as usize * channels;
@@ -37,7 +37,7 @@ pub(crate) fn resize(pixels: &[u8], from: ImageSize, to: ImageSize) -> Vec<u8> {
     resized
 }
 
-/// For each of `to` pixels in a line those of `from` that it is made of.
+/// The taps of each of `to` output pixels over a line of `from` source pixels.
 fn shares(from: usize, to: usize) -> Vec<Share> {
     let scale = from as f32 / to as f32;
     let reach = scale.max(1.0);

@@ -7,13 +7,13 @@ use crate::rows::ImageSize;
 
 const SAMPLE_MAX: usize = 500;
 
-/// The longer side of images without a stated size: photographs are far larger.
+/// The default limit on the longer side. Photographs are far larger.
 const SIDE_MAX: u32 = 256;
 
 /// 16-bit images that span less than this would keep under six bits, and are stretched.
 const SPAN_MIN: u16 = 1 << 14;
 
-/// Every how many of `count` images one is sampled.
+/// The sampling stride for `count` images.
 pub(crate) fn stride(count: usize) -> usize {
     count.div_ceil(SAMPLE_MAX).max(1)
 }
@@ -21,12 +21,12 @@ pub(crate) fn stride(count: usize) -> usize {
 #[derive(Debug, Clone)]
 pub(crate) struct Survey {
     pub(crate) spec: ImageSpec,
-    /// Where the spec loses something.
+    /// Conversions that lose information.
     pub(crate) warnings: Vec<String>,
 }
 
 impl Survey {
-    /// `None` if none of the images is one; broken images are reported when all are read.
+    /// `None` if no sampled image can be decoded. Corrupt images are reported when all are read.
     pub(crate) fn of(
         sample: impl Iterator<Item = impl Encoded>,
         stated: Option<[u32; 2]>,
@@ -81,7 +81,7 @@ fn shrunk(size: [u32; 2]) -> [u32; 2] {
 fn narrow_range(probes: &[Probe]) -> Option<[u16; 2]> {
     let (mut lows, mut highs): (Vec<u16>, Vec<u16>) =
         probes.iter().filter_map(|it| it.range).unzip();
-    // Among 8-bit images, a few deep ones show the same brightness scale.
+    // A few 16-bit images among 8-bit ones are assumed to use the same brightness scale.
     if 2 * lows.len() < probes.len() {
         return None;
     }

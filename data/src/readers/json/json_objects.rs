@@ -1,5 +1,5 @@
-//! Cuts a JSON file into the objects that its rows are: one a line, or all in one list. Knows
-//! where an object ends, never what is in it.
+//! Splits a JSON file into its row objects, whether one per line or all in one array. Only finds
+//! their boundaries, and does not parse them.
 
 use crate::error::DataError;
 use crate::source::data_file::DataFile;
@@ -19,36 +19,36 @@ pub(crate) struct Objects {
     object: Vec<u8>,
 }
 
-/// What stands at the current place.
+/// The next item in the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// An object that starts in this line.
+    /// An object that starts on this line.
     Object(u64),
-    /// Something else in this line.
+    /// Something else on this line.
     Other(u64),
-    /// Nothing more.
     End,
 }
 
-/// Where in an object a byte stands.
+/// The lexical state within an object.
 #[derive(Default)]
 struct Within {
     depth: usize,
     in_text: bool,
     escaped: bool,
-    /// The last byte outside texts that is no white space.
+    /// The last non-whitespace byte.
     last: u8,
 }
 
 impl Within {
-    /// Whether the object ends before `byte`, since a line breaks off in front of another object.
+    /// Whether the object is cut off before `byte`: another object starts, or a line ends inside a
+    /// string.
     fn breaks_off(&self, byte: u8) -> bool {
         let starts_other =
             byte == b'{' && !self.in_text && !matches!(self.last, b':' | b',' | b'[');
         self.depth > 0 && (starts_other || byte == b'\n' && self.in_text)
     }
 
-    /// Takes in the next byte; says whether the object ends with it.
+    /// Consumes the next byte, and returns whether it ends the object.
     fn follow(&mut self, byte: u8) -> bool {
         if self.in_text {
             self.in_text = self.escaped || byte != b'"';
@@ -105,7 +105,7 @@ impl Objects {
         Ok(Found::Object(line))
     }
 
-    /// Takes what is in the buffer of the current object; says whether it is complete.
+    /// Consumes the buffered bytes of the current object, and returns whether it has ended.
     fn take(&mut self, within: &mut Within) -> Result<bool, DataError> {
         let buffer = self.bytes.fill_buf();
         let buffer = buffer.map_err(|error| read_error(&self.path, self.packing, error))?;
@@ -127,7 +127,7 @@ impl Objects {
         Ok(ended)
     }
 
-    /// Skips what may stand between objects; gives the byte that follows.
+    /// Skips the separators between objects, and returns the next byte.
     fn skip_between(&mut self) -> Result<Option<u8>, DataError> {
         loop {
             let buffer = self.bytes.fill_buf();

@@ -1,5 +1,5 @@
-//! Reads one JSON object as a row: a text for each of its keys. Lists and objects within it are
-//! noticed and skipped.
+//! Parses one JSON object as a row: a string for each key. Nested arrays and objects are noted and
+//! skipped.
 
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -7,15 +7,15 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt::{self, Write};
 
-/// The keys of all objects so far, in the order in which they came.
+/// The keys of all objects so far, in order of first appearance.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Keys {
     places: HashMap<String, usize>,
-    /// The key, and what its values are if they cannot stand in a table.
+    /// Each key and, if it has nested values, their description.
     pub(crate) all: Vec<(String, Option<&'static str>)>,
 }
 
-/// The cells of a row by the places of their keys; empty ones are missing.
+/// The cells of a row, by key index. Empty ones are missing.
 pub(crate) type Row = Vec<String>;
 
 impl Keys {
@@ -42,8 +42,8 @@ impl Keys {
     }
 }
 
-/// Python writes `NaN` and `Infinity`, which JSON does not have: the first becomes a missing value,
-/// the second a text.
+/// Python writes `NaN` and `Infinity`, which are not JSON. The first becomes null, the second a
+/// string.
 fn python_numbers(bytes: &[u8]) -> Cow<'_, [u8]> {
     const WORDS: [(&[u8], &[u8]); 3] =
         [(b"NaN", b"null"), (b"-Infinity", b"\"-inf\""), (b"Infinity", b"\"inf\"")];
@@ -91,7 +91,7 @@ impl<'de> Visitor<'de> for Object<'_> {
     }
 }
 
-/// Finds the place of a key.
+/// Resolves a key to its index.
 struct Key<'a>(&'a mut Keys);
 
 impl<'de> DeserializeSeed<'de> for Key<'_> {
@@ -114,7 +114,7 @@ impl Visitor<'_> for Key<'_> {
     }
 }
 
-/// Writes a value as a text; says what it is if it cannot stand in a table.
+/// Writes a scalar value as text. For a nested value, returns its description.
 struct Cell<'a>(&'a mut String);
 
 impl Cell<'_> {

@@ -1,5 +1,5 @@
-//! The rows of a JSON file whose objects are rows. All objects are looked at once to learn their
-//! keys, so that a key may first come in the last line.
+//! The rows of a JSON file of objects. A first scan collects the keys of all objects, so a key may
+//! first appear on the last line.
 
 use crate::error::DataError;
 use crate::examples::Examples;
@@ -13,7 +13,7 @@ use crate::source::data_file::DataFile;
 /// The keys of all objects in `files`.
 ///
 /// # Errors
-/// All objects that are none, at once; no value that can stand in a table.
+/// Some lines are not objects (all are reported together), or there is no scalar value.
 pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
     let (mut keys, mut row) = (Keys::default(), Row::new());
     for file in files {
@@ -58,7 +58,7 @@ pub(crate) fn left_out(keys: &Keys) -> Vec<String> {
     keys.all.iter().filter_map(reason).collect()
 }
 
-/// What the parser says, with the line in the file.
+/// The parser's message, with the line in the file.
 fn explain(line: u64, error: &serde_json::Error) -> String {
     let line = line + error.line().saturating_sub(1) as u64;
     let told = error.to_string();
@@ -71,7 +71,7 @@ pub(crate) struct JsonRows {
     objects: Objects,
     keys: Keys,
     heads: Vec<ColumnHead>,
-    /// Where a row has the cell of each column.
+    /// The key index of each column.
     places: Vec<usize>,
 }
 

@@ -1,5 +1,5 @@
-//! One column of a Parquet row group, as texts or numbers. Source: Parquet's `LogicalTypes.md`;
-//! older files say the same by "converted types".
+//! Reads one column of a Parquet row group as text or numbers. Source: Parquet's `LogicalTypes.md`;
+//! older files use "converted types" instead.
 
 use crate::cell::timestamp::seconds_of;
 use crate::readers::images::picture::ImageSpec;
@@ -11,36 +11,35 @@ use parquet::errors::ParquetError;
 use parquet::schema::types::ColumnDescriptor;
 
 const SECONDS_A_DAY: f64 = 86_400.0;
-/// 1 January 1970 as a Julian day, by which the oldest dates count.
+/// 1 January 1970 as a Julian day, which legacy INT96 timestamps use.
 const JULIAN_1970: f64 = 2_440_588.0;
 
-/// What a column holds.
+/// How the values of a Parquet column are interpreted.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
-    /// Texts.
     Text,
-    /// True or false.
     Flag,
     /// Numbers, to be divided by the power of ten of a decimal, or 1.
     Number(f64),
-    /// Whole numbers without a sign, which lie in the file as if they had one.
+    /// Unsigned integers, which the file stores as signed.
     Unsigned,
-    /// Numbers of 16 bits.
+    /// 16-bit floats.
     Half,
-    /// Moments in so many units a second; fewer than 1 if the unit is a day.
+    /// Timestamps with this many ticks per second; below 1 if a tick is a day.
     Date(f64),
     /// Dates, converted without rounding.
     Days,
-    /// Timestamps in so many ticks a second, converted as text is.
+    /// Timestamps with this many ticks per second, converted to the same seconds as their text
+    /// would be.
     Timestamp(i64),
-    /// Durations and times of day in so many ticks a second; read as seconds.
+    /// Durations and times of day with this many ticks per second; read as seconds.
     Duration(i64),
-    /// Images as PNG or JPEG, which are given this size.
+    /// PNG or JPEG images, which are converted to this spec.
     Image(ImageSpec),
 }
 
 impl Kind {
-    /// What `column` holds, or why it cannot stand in a table.
+    /// The type of `column`, or why it is unsupported.
     pub(crate) fn of(column: &ColumnDescriptor) -> Result<Self, &'static str> {
         if column.max_rep_level() > 0 {
             return Err("a list");
@@ -61,7 +60,7 @@ impl Kind {
         }
     }
 
-    /// The same, with values that do not depend on the writer's unit.
+    /// The same type, with time values in seconds whatever the writer's unit.
     pub(crate) fn in_seconds(self, column: &ColumnDescriptor, duration: Option<i64>) -> Self {
         match (self, column.logical_type_ref(), column.converted_type()) {
             (Kind::Date(..1.0), ..) => Kind::Days,
@@ -74,7 +73,6 @@ impl Kind {
         }
     }
 
-    /// What its cells are.
     pub(crate) fn form(self) -> Form {
         match self {
             Kind::Text => Form::Text,
@@ -99,7 +97,7 @@ impl Kind {
         }
     }
 
-    /// A decimal or a short number in a few bytes, the highest first.
+    /// Decodes a big-endian decimal or a 16-bit float.
     fn bytes(self, bytes: &[u8]) -> f64 {
         match (self, bytes) {
             (Kind::Half, [low, high]) => half::f16::from_le_bytes([*low, *high]).to_f64(),
@@ -136,7 +134,7 @@ fn decimal(column: &ColumnDescriptor) -> Option<Kind> {
     decimal.then(|| Kind::Number(10f64.powi(column.type_scale())))
 }
 
-/// A number in two's complement, the highest byte first.
+/// Decodes a big-endian two's complement integer.
 fn signed(mut bytes: &[u8]) -> f64 {
     // Wide decimals start with copies of the sign.
     while let ([0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..], 17..) = (bytes, bytes.len()) {
@@ -154,7 +152,7 @@ fn moment(value: &Int96) -> f64 {
     (f64::from(day) - JULIAN_1970) * SECONDS_A_DAY + nanoseconds as f64 / 1e9
 }
 
-/// Whether `column` has bytes of which the file does not say what they are.
+/// Whether `column` is a byte array without a logical type.
 pub(crate) fn is_bytes(column: &ColumnDescriptor) -> bool {
     column.physical_type() == Type::BYTE_ARRAY
         && column.max_rep_level() == 0
@@ -162,11 +160,10 @@ pub(crate) fn is_bytes(column: &ColumnDescriptor) -> bool {
         && column.converted_type() == ConvertedType::NONE
 }
 
-/// What was read of a column.
+/// The data read from a column.
 pub(crate) enum Read {
-    /// Its cells.
     Cells(Cells),
-    /// Images that are still to be decoded; nothing where there is none.
+    /// Encoded images; empty where one is missing.
     Images(Vec<ByteArray>, ImageSpec),
 }
 
@@ -174,7 +171,7 @@ pub(crate) enum Read {
 pub(crate) struct Column {
     kind: Kind,
     reader: ColumnReader,
-    /// Says of each row whether it has a value.
+    /// Definition levels, which mark the rows that have a value.
     levels: Vec<i16>,
 }
 
@@ -183,7 +180,7 @@ impl Column {
         Self { kind, reader, levels: Vec::new() }
     }
 
-    /// What is in the next `rows` rows; images only with `pixels`.
+    /// Reads the next `rows` rows. Images are skipped unless `pixels` is set.
     pub(crate) fn read(&mut self, rows: usize, pixels: bool) -> Result<Read, ParquetError> {
         let (kind, levels) = (self.kind, &mut self.levels);
         let numbers = match &mut self.reader {
@@ -233,7 +230,7 @@ impl Column {
     }
 }
 
-/// The values of the next `rows` rows, `None` where there is none.
+/// Visits the values of the next `rows` rows, with `None` for nulls.
 fn each<T: DataType>(
     reader: &mut ColumnReaderImpl<T>,
     rows: usize,
@@ -250,7 +247,7 @@ fn each<T: DataType>(
         values.iter().for_each(|value| take(Some(value)));
         return Ok(());
     }
-    // Present values have the highest level, whatever is missing around them.
+    // Non-null values have the highest definition level, however nulls are nested.
     let present = levels.iter().copied().max().unwrap_or(0);
     let mut values = values.iter();
     for level in levels.iter() {

@@ -16,10 +16,10 @@ use parquet::file::reader::{FileReader, RowGroupReader};
 use std::borrow::Cow;
 use std::io;
 
-/// How the name of a column of images ends.
+/// The name suffix of an image column.
 pub(crate) const BYTES: &str = ".bytes";
 
-/// The columns of `file` that hold images.
+/// Detects the columns of `file` that hold images.
 pub(crate) fn notice(
     file: &DataFile,
     said: Option<[u32; 2]>,
@@ -28,7 +28,7 @@ pub(crate) fn notice(
     let columns = file.metadata().file_metadata().schema_descr().columns();
     let mut images = Vec::new();
     for (number, column) in columns.iter().enumerate().filter(|(_, column)| is_bytes(column)) {
-        // Groups are sampled one at a time. A damaged one is reported when it is read.
+        // Row groups are sampled one at a time. A corrupt one is reported when it is read.
         let step = stride(file.metadata().file_metadata().num_rows().max(0) as usize);
         let of_group = |group| {
             guarded(path, || sample(&*file.get_row_group(group)?, number, step)).unwrap_or_default()
@@ -61,7 +61,7 @@ fn sample(
     Ok(images)
 }
 
-/// Whether a column only says how the file of an image was called.
+/// Whether a column only holds the original file names of an image column.
 pub(crate) fn is_file_name(name: &str, images: &[(String, Survey)]) -> bool {
     let of = name.strip_suffix(".path");
     of.is_some_and(|of| images.iter().any(|(image, _)| image.strip_suffix(BYTES) == Some(of)))

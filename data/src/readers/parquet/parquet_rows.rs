@@ -1,5 +1,4 @@
-//! The rows of a Parquet file, read through the columns of one row group after the other. Lists
-//! and maps have no place in a table and are left out.
+//! The rows of a Parquet file, read one row group at a time. List and map columns are excluded.
 
 use crate::error::DataError;
 use crate::readers::chunk_rows::chunk_rows;
@@ -24,14 +23,14 @@ pub(crate) struct ParquetRows {
     path: Arc<str>,
     file: SerializedFileReader<File>,
     heads: Vec<ColumnHead>,
-    /// The columns that are read: their numbers in the file, and what they hold.
+    /// The index and type of each column that is read.
     kinds: Vec<(usize, Kind)>,
     left_out: Vec<String>,
     pixels: bool,
     /// The open row group, and how many of its rows are left.
     group: Vec<Column>,
     left: usize,
-    /// How many row groups were opened, and how many rows were given.
+    /// How many row groups were opened, and how many rows were returned.
     groups: usize,
     given: u64,
 }
@@ -43,10 +42,10 @@ struct Part {
 }
 
 impl ParquetRows {
-    /// Opens `file`. Its columns `images` are decoded, if `pixels` are wanted.
+    /// Opens `file`. Its `images` columns are decoded if `pixels` is set.
     ///
     /// # Errors
-    /// Not a whole Parquet file, or no column that can stand in a table.
+    /// The file is corrupt, or has no scalar column.
     pub(crate) fn open(
         file: &DataFile,
         images: &[(String, Survey)],
@@ -144,7 +143,7 @@ impl Rows for ParquetRows {
     }
 }
 
-/// A damaged file is a mistake also where the crate that reads it gives up.
+/// Turns an error or a panic of the `parquet` crate into a corrupt-file error.
 pub(crate) fn guarded<T>(
     path: &str,
     read: impl FnOnce() -> Result<T, ParquetError>,
@@ -157,7 +156,7 @@ pub(crate) fn guarded<T>(
     })
 }
 
-/// Opens a Parquet file whose columns can be unpacked.
+/// Opens a Parquet file, and checks that its compression is supported.
 pub(crate) fn open_file(file: &DataFile) -> Result<SerializedFileReader<File>, DataError> {
     let (path, bytes) = (&file.name, input::open_in_any_order(file)?);
     let file = guarded(path, || SerializedFileReader::new(bytes))?;

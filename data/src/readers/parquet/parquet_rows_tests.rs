@@ -1,4 +1,4 @@
-//! Parquet files as the crate itself writes them.
+//! Tests with files written by the `parquet` crate.
 
 use crate::cell::Notation;
 use crate::column_ref::ColumnRef;
@@ -97,7 +97,7 @@ fn every_flat_type_is_read_and_lists_are_left_out() {
     let names =
         ["flag", "whole", "unsigned", "day", "moment", "price", "fixed", "number", "person.name"];
     assert_eq!(read.names, names);
-    // What no floating-point number holds comes as a text.
+    // Integers that a float cannot represent are returned as text.
     let unsigned = u64::MAX.to_string();
     let rows = [
         ["1", "-1", &unsigned, "86400", "1.5", "12.34", "25.6", "0.5", "ann"],
