@@ -1,6 +1,6 @@
-//! The socket behind `wallaby.report`. Each message is a line of JSON on a connection of its own,
-//! so threads and child processes cannot interleave. The sender blocks until it is answered; a
-//! connection that closes without an answer tells it to exit.
+//! The socket behind `wallaby.report`. Each message is a line of JSON on its own connection, so
+//! threads and child processes cannot interleave. The sender blocks until it gets a response; a
+//! connection that closes without one tells it to exit.
 
 use crate::Error;
 use crate::trial::annotations::Request;

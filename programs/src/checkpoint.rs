@@ -20,7 +20,7 @@ const HEADER_BYTES_MAX: u64 = 100_000_000;
 /// File contents by relative path.
 pub type Files = BTreeMap<String, Vec<u8>>;
 
-/// See the module.
+/// The files and last report of a command or function.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// Epochs reported so far.

@@ -102,7 +102,7 @@ fn prepend(all: &mut Variables, name: &str, first: &Path) {
     }
 }
 
-/// What a process is told about its trial.
+/// The variables that describe a process's trial.
 pub(crate) fn of_trial(job: &Job<'_>, place: &Place, lease: &Lease) -> Variables {
     let hosting = job.hosting;
     let texts = [

@@ -73,7 +73,7 @@ impl ForkServer {
         job: &Job<'_>,
         start: impl FnOnce() -> Result<(Option<Process>, UnixStream), Error>,
     ) -> Result<(), Error> {
-        // Not a lock: imports can take minutes, and those who wait must stay responsive.
+        // Not a lock: imports can take minutes, and waiting threads must keep sending heartbeats.
         while self.is_starting.swap(true, SeqCst) {
             job.beat(true)?;
             std::thread::sleep(POLL / 20);

@@ -1,4 +1,4 @@
-//! What a unit of a user's program is given.
+//! The inputs of a unit of a user's program.
 
 use crate::project::Project;
 use crate::{Error, Machine};
@@ -43,7 +43,7 @@ pub fn own_name(name: &str) -> &str {
     inner.filter(|it| RESERVED.contains(it)).unwrap_or(name)
 }
 
-/// How a study's programs run on this node, and where the current unit stands.
+/// How a study's programs run on this node, and the context of the current unit.
 #[derive(Debug, Clone, Default)]
 pub struct Hosting {
     /// The metrics that make an epoch; the first one ranks.
@@ -82,7 +82,8 @@ pub struct Hosting {
     pub trace: Option<fn(&str)>,
     /// Where a worker's checkpoints are staged; default: the temporary folder.
     pub scratch: Option<PathBuf>,
-    /// What a worker is told about the data besides its shape; `None` for studies that predate it.
+    /// The description of the data that a worker gets besides its shape; `None` for studies that
+    /// predate it.
     pub dataset: Option<Json>,
     /// The unit's epoch, from 1; 0 outside training.
     pub epoch: u32,
@@ -102,13 +103,13 @@ pub trait Checkpoints: std::fmt::Debug + Send + Sync {
     /// Writes that checkpoint to a file.
     ///
     /// # Errors
-    /// It is corrupt, or there is no room.
+    /// It is corrupt, or there is no disk space.
     fn restore(&self, path: &Path) -> Result<(), Error>;
 
     /// Stores the unit's result.
     ///
     /// # Errors
-    /// There is no room.
+    /// There is no disk space.
     fn keep(&self, file: File, bytes: u64) -> Result<Digest, Error>;
 
     /// Adds a warning to the unit's result.
@@ -243,7 +244,7 @@ pub(crate) fn json(value: &Value) -> Json {
     }
 }
 
-/// An object becomes its text.
+/// Converts JSON to a value; an object becomes its JSON text.
 pub fn value_of_json(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,

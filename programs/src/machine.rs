@@ -1,5 +1,6 @@
 //! A node's resources, and the processes that wait there between units. The scheduler decides how
-//! many trials fit; this decides which GPUs each gets, and lends none until its last user is dead.
+//! many trials fit; this decides which GPUs each gets, and does not reassign one until its last
+//! user has exited.
 
 use crate::fork_server::ForkServer;
 use crate::gpus::Gpus;
@@ -25,7 +26,7 @@ const RESIDENT_IDLE: Duration = Duration::from_secs(30);
 /// The study, the code and its folder: processes with the same key are interchangeable.
 pub(crate) type CodeKey = (u64, String, String);
 
-/// See the module.
+/// A node's resources for users' programs, and its idle processes.
 #[derive(Debug)]
 pub struct Machine {
     gpus: Gpus,
@@ -71,7 +72,7 @@ impl Machine {
         Self::with_cpus(None, gpus, memory, slots)
     }
 
-    /// The same with so many of the machine's cores.
+    /// The same with a given number of cores.
     pub fn with_cpus(cpus: Option<u32>, gpus: Gpus, memory: u64, slots: Option<u32>) -> Arc<Self> {
         let all = || std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
         let cpus = cpus.unwrap_or_else(all);
@@ -96,7 +97,7 @@ impl Machine {
         &MACHINE
     }
 
-    /// What it has in total.
+    /// Its total resources.
     pub fn capacity(&self) -> Capacity {
         self.capacity
     }
@@ -155,13 +156,14 @@ impl Machine {
 
     fn try_lease(&self, hosting: &Hosting) -> Option<Lease> {
         let (mut usage, mut request) = (locked(&self.usage), hosting.request());
-        // Only `predict` and `verify` come to a machine that is too small. They use what there is.
+        // Only `predict` and `verify` run on a machine that is too small. They use what is
+        // available.
         if self.capacity.fits(&request, &[]) == 0 {
             request = Request::default();
         }
         let milligpus = self.capacity.milligpus(&request);
         let (count, share) = (milligpus.div_ceil(WHOLE_GPU) as usize, milligpus.min(WHOLE_GPU));
-        // The least loaded first; of equals, those that follow from the slot.
+        // Least loaded first; ties go to the GPUs that correspond to the slot.
         let all = usage.milligpus.len();
         let mut gpus: Vec<usize> =
             (0..all).map(|at| (hosting.slot as usize * count + at) % all).collect();

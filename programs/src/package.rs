@@ -1,5 +1,5 @@
-//! The package `wallaby` for Python, as scripts of users import it and as their interpreter runs them. It
-//! need not be installed there.
+//! The embedded Python package `wallaby`, which users' scripts import and which runs them. It need
+//! not be installed in their environment.
 
 use super::Hosting;
 use std::ffi::OsString;
@@ -32,8 +32,8 @@ const FILES: &[(&str, &str)] = embedded![
     "worker.py"
 ];
 
-/// The interpreter: that of the node, that which `WALLABY_PYTHON` names, that of the environment in which this
-/// program was installed, or the first that is found.
+/// The Python interpreter: the node's setting, else `WALLABY_PYTHON`, else that of the virtual
+/// environment in which Wallaby is installed, else `python3` on the path.
 pub(crate) fn interpreter(hosting: &Hosting) -> OsString {
     let beside = || {
         let program = std::env::current_exe().ok()?;
@@ -46,22 +46,22 @@ pub(crate) fn interpreter(hosting: &Hosting) -> OsString {
     given.unwrap_or_else(|| "python3".into())
 }
 
-/// The folder with the package, in a folder of a process.
+/// The directory that holds the package, within a process's folder.
 pub(crate) fn place(folder: &Path) -> PathBuf {
     folder.join("module")
 }
 
-/// Writes the package into the folder of a process.
+/// Writes the package into a process's folder.
 ///
 /// # Errors
-/// There is no room.
+/// There is no disk space.
 pub(crate) fn write(folder: &Path) -> io::Result<()> {
     let package = place(folder).join("wallaby");
     fs::create_dir_all(&package)?;
     FILES.iter().try_for_each(|(name, text)| fs::write(package.join(name), text))
 }
 
-/// The script in the package that runs scripts of users.
+/// The package's script that runs users' code.
 pub(crate) fn worker(folder: &Path) -> PathBuf {
     place(folder).join("wallaby/worker.py")
 }

@@ -1,18 +1,18 @@
-//! The folder of a process that runs code of the user's: what lies where, and whose it is.
+//! The temporary workspace of a user's process: its layout and its permissions.
 //!
 //! ```text
 //! module/   the package `wallaby`, unless the process is a fork
-//! given/    the state and the rows that the process is to read
+//! given/    the checkpoint and the rows that the process reads
 //! files/    what a program keeps from epoch to epoch
-//! made/     the states and scores that a worker writes
+//! made/     the checkpoints and scores that a worker writes
 //! home/     whatever else it writes
-//! socket    where it is spoken to
+//! socket    its control socket
 //! ```
 //!
 //! A worker's `given` and `made` are in [`Hosting::scratch`]: the temporary folder may be in memory.
 //!
-//! Another user may write only in `files`, `made` and `home`. What lies there is read as somebody's who may
-//! mean harm: no link is followed, and nothing but files is read.
+//! A process that runs as another user may write only in `files`, `made` and `home`. Their contents
+//! are untrusted: no link is followed, and only regular files are read.
 
 use crate::{Error, Hosting, interrupted};
 use rustix::fs::{CWD, Dir, FileType, Mode, OFlags, fstat, openat};
@@ -31,10 +31,11 @@ const OWN: [&str; 3] = ["files", "made", "home"];
 /// The files of a command or function pass through memory.
 const KEPT_BYTES_MAX: u64 = 2 << 30;
 
-/// The longest path of a socket is 107 bytes, and ours adds some 40.
+/// The longest usable temporary directory: a socket's path has at most 107 bytes, and ours adds
+/// about 40.
 const TEMPORARY_MAX: usize = 60;
 
-/// See the module.
+/// The workspace of one process, removed on drop.
 #[derive(Debug)]
 pub(crate) struct Place {
     folder: TempDir,
@@ -43,18 +44,18 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// A new one.
+    /// Creates a workspace.
     ///
     /// # Errors
-    /// There is no room.
+    /// There is no disk space.
     pub(crate) fn new(hosting: &Hosting) -> Result<Self, Error> {
         Self::with_scratch(hosting, None)
     }
 
-    /// A new one for a worker.
+    /// Creates a workspace for a worker.
     ///
     /// # Errors
-    /// There is no room.
+    /// There is no disk space.
     pub(crate) fn for_worker(hosting: &Hosting) -> Result<Self, Error> {
         // A blob store removes folders with this prefix when it opens.
         let create = |parent| TempDir::with_prefix_in(".unfinished-", parent).ok();
@@ -73,7 +74,7 @@ impl Place {
         Ok(place)
     }
 
-    /// The folder itself.
+    /// The root folder.
     pub(crate) fn path(&self) -> &Path {
         self.folder.path()
     }
@@ -83,7 +84,7 @@ impl Place {
         scratch.unwrap_or(&self.folder).path().join(name)
     }
 
-    /// The folder itself, then any other that goes with it.
+    /// The root folder, then the scratch folder if there is one.
     pub(crate) fn folders(&self) -> impl Iterator<Item = &Path> {
         [&self.folder].into_iter().chain(&self.scratch).map(TempDir::path)
     }
@@ -98,10 +99,10 @@ impl Place {
         self.join("home")
     }
 
-    /// Puts back what a program has kept earlier. Before it starts.
+    /// Restores a program's saved files, before it starts.
     ///
     /// # Errors
-    /// There is no room.
+    /// There is no disk space.
     pub(crate) fn restore(&self, files: &BTreeMap<String, Vec<u8>>) -> Result<(), Error> {
         let restore = |(path, bytes): (&String, &Vec<u8>)| write(&self.files().join(path), bytes);
         files.iter().try_for_each(restore).map_err(interrupted)
@@ -110,7 +111,7 @@ impl Place {
     /// A socket for the process, with its path.
     ///
     /// # Errors
-    /// The system refuses.
+    /// The socket cannot be created.
     pub(crate) fn socket(&self) -> Result<(UnixListener, PathBuf), Error> {
         let path = self.join("socket");
         let listener = UnixListener::bind(&path).map_err(interrupted)?;
@@ -118,10 +119,11 @@ impl Place {
         Ok((listener, path))
     }
 
-    /// Lets the user of the process read everything, and write where it may. Nobody else can do either.
+    /// Lets the process's user read everything and write in the writable folders. Other users get
+    /// no access.
     ///
     /// # Errors
-    /// The system refuses.
+    /// Owners or permissions cannot be changed.
     pub(crate) fn hand_over(&self) -> Result<(), Error> {
         let Some(user) = self.user else { return Ok(()) };
         let hand_over = || -> io::Result<()> {
@@ -132,10 +134,10 @@ impl Place {
         hand_over().map_err(interrupted)
     }
 
-    /// The file in which the process finds something.
+    /// Creates an input file for the process with `write`, and returns its path.
     ///
     /// # Errors
-    /// There is no room.
+    /// There is no disk space.
     pub(crate) fn give(
         &self,
         name: &str,
@@ -149,16 +151,16 @@ impl Place {
         given.map_err(interrupted).map(|()| path)
     }
 
-    /// Gives the process the shards of a unit under their own names, without copying them if possible.
+    /// Stages a unit's shards under their own names, without copying them if possible.
     ///
     /// # Errors
-    /// There is no room.
+    /// There is no disk space.
     pub(crate) fn give_shards(&self, shards: &[(String, PathBuf)]) -> Result<Vec<PathBuf>, Error> {
         let give = |(at, (name, file)): (usize, &(String, PathBuf))| {
             if !is_inside(name) {
                 return Err(Error::Failed(format!("shard {name:?} has no relative path")));
             }
-            // Validation shards of different folders may have one name.
+            // Validation shards from different folders may share a name.
             let folder = self.give(&format!("shard-{at}"), |folder| {
                 fs::create_dir_all(folder.join(name).parent().unwrap_or(folder))
             })?;
@@ -177,7 +179,7 @@ impl Place {
         fs::set_permissions(path, Permissions::from_mode(0o644))
     }
 
-    /// The file that the process is to write next.
+    /// The path at which the process must write its output.
     pub(crate) fn wanted(&self) -> PathBuf {
         self.join("made").join("next")
     }
@@ -190,10 +192,10 @@ impl Place {
         }
     }
 
-    /// What the process has written there, if it has, and its length.
+    /// Opens the output file, if the process has written it, and returns it with its length.
     ///
     /// # Errors
-    /// It is no file.
+    /// It is not a regular file.
     pub(crate) fn made(&self) -> Result<Option<(File, u64)>, Error> {
         let opened = open(CWD, &self.wanted()).map(File::from);
         match opened.and_then(|file| Ok((file.metadata()?, file))) {
@@ -204,10 +206,10 @@ impl Place {
         }
     }
 
-    /// What a program has kept, by its path in `files`.
+    /// Reads the files that a program has saved, by their path in `files`.
     ///
     /// # Errors
-    /// It cannot be read, or is too much.
+    /// They cannot be read, or are too large.
     pub(crate) fn kept(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
         let mut kept = BTreeMap::new();
         let folder = open(CWD, &self.files()).map_err(refused)?;
@@ -216,12 +218,12 @@ impl Place {
     }
 }
 
-/// Whether a path leads nowhere else than into its folder.
+/// Whether a relative path stays inside its folder.
 pub fn is_inside(path: &str) -> bool {
     Path::new(path).components().all(|part| matches!(part, Component::Normal(_)))
 }
 
-/// Of its own making: it would come again.
+/// An error that is the program's own fault, and would recur.
 fn refused(error: impl ToString) -> Error {
     Error::Failed(format!("its files cannot be kept: {}", error.to_string()))
 }
@@ -235,7 +237,7 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     fs::write(path, bytes)
 }
 
-/// Gives something to a group, whose members may read it, and perhaps to a user, who may change it.
+/// Recursively makes a path readable by `group`, and writable by `owner` if there is one.
 pub(crate) fn share(path: &Path, owner: Option<u32>, group: u32) -> io::Result<()> {
     let kind = fs::symlink_metadata(path)?;
     if kind.is_dir() {
@@ -251,13 +253,14 @@ pub(crate) fn share(path: &Path, owner: Option<u32>, group: u32) -> io::Result<(
     }
 }
 
-/// Opens what stands at a path itself, not what a link there leads to.
+/// Opens a path without following a symbolic link.
 fn open(folder: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     Ok(openat(folder, path, flags, Mode::empty())?)
 }
 
-/// The bytes of a file, `None` of anything else. `bytes` are those that were read before.
+/// The contents of a regular file; `None` for anything else. `bytes` is the running total read so
+/// far.
 fn read(file: OwnedFd, bytes: &mut u64) -> io::Result<Option<Vec<u8>>> {
     let file = File::from(file);
     let metadata = file.metadata()?;

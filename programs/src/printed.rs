@@ -44,10 +44,11 @@ struct Wanted {
 pub(crate) struct Reader {
     options: Options,
     wanted: Vec<Wanted>,
-    /// The last table header that has a wanted metric.
+    /// The last table header that contains a tracked metric.
     header: Vec<String>,
     headings: Headings,
-    /// It reads bars or per-batch lines.
+    /// It reads progress bars or per-batch lines, so an epoch is only recognised once the next one
+    /// starts.
     pub(crate) lags: bool,
     trace: Vec<String>,
     pub(crate) epochs: Epochs,
@@ -144,7 +145,7 @@ impl Reader {
     fn is_other_metric(&self, pair: &Pair<'_>) -> bool {
         let is_wanted =
             self.wanted.iter().any(|it| pair.matches(&it.name, self.options.ignore_case).is_some());
-        // `train.py:12:` is a place in a warning.
+        // `train.py:12:` is a source location in a warning.
         let is_name = pair.key.starts_with(char::is_alphabetic) && !pair.key.ends_with(".py");
         pair.is_explicit
             && is_name

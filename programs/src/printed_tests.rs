@@ -1,4 +1,4 @@
-//! Logs as libraries and people print them, each with the values that it means.
+//! Logs as libraries and people print them, each with its expected values.
 
 use super::*;
 use proptest::prelude::*;

@@ -1,5 +1,5 @@
-//! One process of a user's, with all that it starts. Dropping it terminates them; a watchdog kills
-//! them if Wallaby itself is killed. It is polled by the thread that runs its unit.
+//! A user's process and all its descendants. Dropping it terminates them; a watchdog kills them if
+//! Wallaby itself is killed. It is polled by the thread that runs its unit.
 
 mod output;
 mod tree;
@@ -130,7 +130,8 @@ impl Process {
         }
     }
 
-    /// Waits up to `timeout` for output, the exit or `socket`; whether it has printed or used CPU.
+    /// Waits up to `timeout` for output, the exit or `socket`. Returns whether it has printed or
+    /// used CPU.
     pub(crate) fn poll(&mut self, socket: Option<BorrowedFd<'_>>, timeout: Duration) -> bool {
         self.output.lines.clear();
         let was_open = self.has_open_pipes();
@@ -141,7 +142,7 @@ impl Process {
         if was_open {
             self.last_output = Instant::now();
         }
-        // Asking a fork server is too slow for every batch of a worker.
+        // Querying a fork server is too slow for every batch of a worker.
         let is_due = !self.has_open_pipes() || self.last_wait.elapsed() >= POLL;
         if is_due
             && self.status.is_none()
@@ -187,7 +188,7 @@ impl Process {
         }
         let members = self.tree.members();
         let ticks = members.iter().map(|member| member.cpu_ticks).sum();
-        // Where the system does not tell, it counts as busy.
+        // Where the system reports no CPU times, it counts as busy.
         std::mem::replace(&mut self.cpu, (Instant::now(), ticks)).1 != ticks || members.is_empty()
     }
 

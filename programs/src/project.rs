@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::{fmt, fs};
 use tempfile::TempDir;
 
-/// Starts the name of a folder that a project is unpacked in.
+/// The name prefix of the folder that a project is unpacked into.
 pub(crate) const PREFIX: &str = "wallaby-project-";
 
 /// Writes a project's files into an empty folder.

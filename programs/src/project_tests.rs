@@ -1,4 +1,4 @@
-//! Which files are tracked, and which travel.
+//! Which files are tracked as sources, and which are packed.
 
 use super::archive::{Selection, unpack};
 use super::*;

@@ -21,7 +21,8 @@ pub(crate) struct Reports {
     /// Prints count only if the program exits without having used `wallaby.report`.
     expects_channel: bool,
     has_printed_epochs: bool,
-    /// Studies from before format 3 record a return value as one more epoch, if there is room.
+    /// Studies from before format 3 record a return value as one more epoch, if the budget has one
+    /// left.
     returns_as_epoch: bool,
     epochs_left: u32,
     /// The program's own number for the epoch that was taken last.
@@ -200,7 +201,7 @@ impl Reports {
         self.warnings.insert(warning);
     }
 
-    /// Each warning once.
+    /// The warnings that have not been returned before.
     pub(crate) fn take_warnings(&mut self) -> Vec<String> {
         if let Some(name) = &self.channel.dropped {
             self.warn(format!(

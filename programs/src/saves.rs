@@ -1,5 +1,5 @@
-//! Tells whether a program is saving into its checkpoint folder. Logs there do not count: they are
-//! written all the time.
+//! Detects whether a program is saving into its checkpoint folder. Logs there do not count: they
+//! are written all the time.
 
 use std::collections::BTreeMap;
 use std::fs;

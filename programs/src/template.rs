@@ -97,7 +97,7 @@ pub(crate) fn fill(command: &str, config: &Config) -> Filled {
 }
 
 impl Filled {
-    /// What stands for `text` after `before`.
+    /// The shell text that expands to `text` when it follows `before`.
     fn embed(&mut self, mut text: String, before: &str) -> String {
         if is_plain(&text) {
             return text;
@@ -171,7 +171,7 @@ fn is_plain(text: &str) -> bool {
     text.is_ascii() && is_word(text, "_-+./:=,@%")
 }
 
-/// One word for a shell.
+/// Quotes text as one shell word.
 pub fn quoted(text: &str) -> String {
     if is_plain(text) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

@@ -101,7 +101,8 @@ pub(crate) fn run_epoch_after(
     machine.check_terminating(if is_expected { Duration::ZERO } else { delay })?;
     // It may have loaded the changed file.
     hosting.check_code()?;
-    // An error cannot carry the hyperparameters that have led to it.
+    // An `Error` cannot carry the hyperparameters that led to it, so the failure goes in the
+    // output.
     output.failure = match &trained {
         _ if !hosting.is_dynamic() => None,
         Err(error @ (Error::Failed(_) | Error::Diverged(_) | Error::Interrupted(_))) => {
@@ -318,7 +319,8 @@ impl TrialProcess {
         Ok(is_active)
     }
 
-    /// After its last epoch a program may still save and return; false if it trains on instead.
+    /// After its last epoch a program may still save and return. Returns false if it keeps training
+    /// instead.
     fn await_exit(&mut self, job: &Job<'_>, epochs: u32) -> Result<bool, Error> {
         if self.next_report(job)?.is_none() {
             return Ok(true);
@@ -343,7 +345,8 @@ impl TrialProcess {
         returned: Option<&Metrics>,
     ) -> Result<(), Error> {
         let mut at_report = std::mem::replace(&mut checkpoint.files, self.process.place.kept()?);
-        // Another return value describes the final files, and a print is not synchronised with any.
+        // A different return value describes the final files, and a print is not synchronised with
+        // any files.
         let stands = returned
             .into_iter()
             .flatten()

@@ -1,5 +1,5 @@
 //! A process that runs unit after unit for a Python class, or for any program that speaks the
-//! protocol of `docs/worker.md`: JSON lines over a socket, with states and scores in files.
+//! protocol of `docs/worker.md`: JSON lines over a socket, with checkpoints and scores in files.
 
 mod units;
 
@@ -282,7 +282,7 @@ impl Worker {
     }
 }
 
-/// Copying a large checkpoint is progress, not a stall.
+/// Runs `copy` while sending heartbeats: copying a large checkpoint is progress, not a stall.
 fn while_beating<T: Send>(
     job: &Job<'_>,
     copy: impl FnOnce() -> Result<T, Error> + Send,

@@ -1,4 +1,4 @@
-//! What earlier lines say about the next ones.
+//! Context that earlier lines, such as headings, give to the following ones.
 
 use super::line::{Line, split_of, words};
 
@@ -13,7 +13,7 @@ pub(super) struct Headings {
 }
 
 impl Headings {
-    /// Completes a line; whether it repeats an earlier epoch.
+    /// Adds the context to a line. Returns whether the line repeats an earlier epoch.
     pub(super) fn apply(&mut self, line: &mut Line<'_>) -> bool {
         let text = line.text;
         if text.starts_with("Epoch ") && words(text).count() == 3 {

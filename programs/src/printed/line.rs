@@ -1,4 +1,4 @@
-//! Splits one line into named values, and tells what kind of line it is. Has no state.
+//! Splits one line into named values, and classifies the line. Stateless.
 
 use super::number;
 
@@ -37,7 +37,7 @@ pub(super) struct Pair<'a> {
     pub(super) before: &'a str,
     /// The last word of the name.
     pub(super) key: &'a str,
-    /// The error is a token that is not a whole number.
+    /// The error holds a token that is only partly a number.
     pub(super) value: Result<f64, String>,
     /// The second number of `0.3 (0.25)`, as running-average meters print it.
     pub(super) average: Option<f64>,

@@ -1,4 +1,4 @@
-//! Reads a printed number whole, or not at all.
+//! Parses a printed number completely, or not at all.
 
 /// The value at the start of `text` and its length. `None` if no number starts there; an error, with
 /// the token, if one starts but does not end cleanly.

@@ -3,7 +3,7 @@
 use super::number;
 use regex_lite::Regex;
 
-/// A checked pattern.
+/// A validated pattern.
 #[derive(Debug, Clone)]
 pub struct Pattern(Regex);
 

@@ -3,7 +3,8 @@
 use super::Options;
 use super::line::{split_of, words};
 
-/// How far a value can be trusted to be an epoch's result; the best kind seen so far counts.
+/// How far a value can be trusted to be an epoch's result, in ascending order; only the best kind
+/// seen so far counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     /// `best loss: 0.2` repeats an earlier epoch.

@@ -68,7 +68,8 @@ impl Output {
         self.streams.iter().filter_map(|stream| stream.pipe.as_ref())
     }
 
-    /// Reads what is there; whether there was anything. `is_last` also takes unfinished lines.
+    /// Reads the available output, and returns whether there was any. `is_last` also takes
+    /// unfinished lines.
     pub(super) fn read(&mut self, is_last: bool) -> bool {
         let mut has_read = false;
         for index in 0..self.streams.len() {

@@ -1,4 +1,5 @@
-//! Everything that a program has started. Without `/proc`, only its process group is known.
+//! Finds all processes that a program has started. Without `/proc`, only its process group is
+//! known.
 
 use crate::environment::MARK;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -7,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Process ids cannot go all the way round in this time.
+/// Process ids cannot wrap around within this time.
 const YOUNG: Duration = Duration::from_millis(100);
 
 /// A process group, its descendants, and whatever has inherited its [`MARK`] or its output.
@@ -114,7 +115,7 @@ impl Tree {
         let _ = pid(self.root).map(|group| kill_process_group(group, signal));
     }
 
-    /// Signals every member once; whether there was any.
+    /// Signals every member once. Returns whether there was any.
     pub(super) fn signal_all(&mut self, signal: Signal) -> bool {
         let members = self.members();
         self.signal_group(signal);

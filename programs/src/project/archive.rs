@@ -13,7 +13,8 @@ use wallaby_core::ids::Digest;
 /// The largest project.
 pub const BYTES_MAX: u64 = 1_000_000_000;
 
-/// Files that are neither code nor included go along up to this total; the largest stay behind.
+/// Files that are neither code nor explicitly included are packed up to this total; the largest are
+/// skipped.
 const DEFAULT_BYTES_MAX: u64 = 250_000_000;
 
 /// Bounds cycles of included links.
@@ -26,7 +27,7 @@ pub struct Selection {
     pub files: BTreeMap<String, u64>,
     /// Folders without selected files; scripts expect to save into them.
     empty_folders: BTreeSet<String>,
-    /// What stays behind, and why.
+    /// What is skipped, and why.
     pub skipped: BTreeMap<String, &'static str>,
 }
 
@@ -86,7 +87,7 @@ impl Selection {
         Ok(())
     }
 
-    /// Leaves whole top-level entries behind, so that no data set arrives in part.
+    /// Skips whole top-level entries, so that no data set arrives in part.
     fn skip_largest(&mut self, rules: &Rules) {
         let group = |name: &str| {
             let is_optional =
@@ -180,7 +181,7 @@ pub fn digests(archive: &[u8]) -> io::Result<BTreeMap<String, Digest>> {
     Ok(files)
 }
 
-/// Writes an archive's files into `target`. It may come from anybody, so only regular files and
+/// Writes an archive's files into `target`. The archive is untrusted, so only regular files and
 /// folders with relative paths are accepted.
 pub fn unpack(archive: &[u8], target: &Path) -> io::Result<()> {
     for entry in tar::Archive::new(archive).entries()? {

@@ -17,7 +17,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Says what is wrong with a pattern.
+    /// Validates a pattern.
     pub fn check(pattern: &str) -> Result<(), String> {
         if pattern.split('/').any(|part| part == "..") {
             return Err(
@@ -67,7 +67,7 @@ pub(super) fn is_config(path: &Path) -> bool {
     CONFIG.contains(&extension(path))
 }
 
-/// What a folder is, if it is not part of any project.
+/// The reason why a folder is never part of a project, if there is one.
 pub(super) fn foreign(folder: &Path) -> Option<&'static str> {
     let has = |names: &[&str]| names.iter().any(|name| folder.join(name).exists());
     let name = folder.file_name()?.to_string_lossy();

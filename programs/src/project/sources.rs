@@ -58,7 +58,7 @@ impl Sources {
         self.0.keys().map(String::as_str)
     }
 
-    /// Identifies all of them.
+    /// A digest of all paths and their hashes.
     pub fn digest(&self) -> Digest {
         Digest::of(serde_json::json!(self.0).to_string().as_bytes())
     }
@@ -92,7 +92,8 @@ fn normalised(path: &Path) -> PathBuf {
 const RECIPES: [(&str, &str); 3] =
     [("make", "Makefile"), ("make", "makefile"), ("just", "justfile")];
 
-/// Every mention is looked up under every root; no data folder is ever listed.
+/// A search for a program's dependencies. Every mention is looked up under every root; no data
+/// folder is ever listed.
 #[derive(Default)]
 struct Search {
     roots: BTreeSet<PathBuf>,

@@ -14,7 +14,7 @@ pub(super) enum Quote {
     },
 }
 
-/// Where the end of a text stands.
+/// The shell's quoting state at the end of a text.
 #[derive(Debug, Default)]
 pub(super) struct Context {
     /// What is open, outermost first, and where its content starts.

@@ -1,4 +1,5 @@
-//! Answers a function's `trial.suggest_*` calls, and collects them with its attributes for the journal.
+//! Serves a function's `trial.suggest_*` calls, and collects them with its attributes for the
+//! journal.
 
 use crate::job::json;
 use crate::{Job, stored_name, value_of_json};
@@ -63,15 +64,15 @@ impl Values {
 /// What one process has added to its trial.
 #[derive(Debug, Default)]
 pub(super) struct Annotator {
-    /// What no unit has carried yet.
+    /// The annotations that no unit has reported yet.
     new: Annotations,
     suggestions: usize,
     attribute_bytes: BTreeMap<String, usize>,
 }
 
 impl Annotator {
-    /// The answer, and a line for the log. The value is the sampler's if that has proposed one, else
-    /// it is drawn by the trial's seed and the name.
+    /// Returns the response and a line for the log. The value is the sampler's if it has proposed
+    /// one; otherwise it is derived from the trial's seed and the name.
     pub(super) fn suggest(&mut self, job: &Job<'_>, request: Request) -> (Json, String) {
         let domain = match request.values.domain() {
             Ok(_) if self.suggestions >= SUGGESTIONS_MAX => {

@@ -1,5 +1,5 @@
-//! Takes an epoch's files. `wallaby.report` waits for that; a print does not, and scripts often
-//! save right after it.
+//! Captures an epoch's files. `wallaby.report` waits for the capture; a print does not, and scripts
+//! often save right after it.
 
 use super::TrialProcess;
 use crate::checkpoint::Checkpoint;
@@ -15,7 +15,7 @@ use wallaby_core::unit::Metrics;
 /// A save belongs to the print before it if it starts within a quarter of an epoch, and within this.
 const SAVE_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// What earlier printed epochs of a process tell about the next.
+/// The timing and saves of a process's earlier printed epochs, which predict the next.
 #[derive(Debug, Default)]
 pub(super) struct History {
     /// Running time since the last print.
@@ -65,7 +65,7 @@ impl TrialProcess {
         Ok(checkpoint)
     }
 
-    /// Leaves the process stopped. Whether the files are known to be this epoch's.
+    /// Leaves the process stopped. Returns whether the files are known to be this epoch's.
     fn capture_printed(
         &mut self,
         job: &Job<'_>,

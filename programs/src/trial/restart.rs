@@ -1,4 +1,4 @@
-//! Lines a restarted program up with the epochs that are already recorded.
+//! Aligns a restarted program with the epochs that are already recorded.
 
 use super::TrialProcess;
 use crate::checkpoint::Checkpoint;
@@ -44,7 +44,7 @@ impl TrialProcess {
         Ok(report)
     }
 
-    /// The program's own epoch numbers tell where it has really started.
+    /// Uses the program's own epoch numbers to find where it has really resumed.
     fn align(&mut self, before: &Checkpoint) -> Result<(), Error> {
         let numbers = self.reports.number.zip(before.first_number);
         let Some(done) = numbers.and_then(|(number, first)| number.checked_sub(first)) else {
