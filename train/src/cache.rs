@@ -1,4 +1,5 @@
-//! Values that a family derives from a partition or a state, kept between units to save time.
+//! Values that a family derives from a partition or a checkpoint, cached between units to save
+//! time.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -14,6 +15,6 @@ pub trait Cache: Debug + Send + Sync {
     /// The value that was last put under `key`, if it is still there.
     fn get(&self, key: Digest) -> Option<Cached>;
 
-    /// Keeps a value of about so many bytes, if there is room.
+    /// Caches a value of about `bytes` bytes, if it fits the budget.
     fn put(&self, key: Digest, value: Cached, bytes: u64);
 }

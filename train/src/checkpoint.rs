@@ -1,6 +1,6 @@
-//! The state of a trial as bytes: weights, moments and step count in the safetensors format,
-//! sealed by a digest. Equal states give equal bytes: names are sorted, and all else stands in one
-//! metadata key. Decides nothing about models; it checks names and shapes it is given.
+//! A network's checkpoint: weights, optimizer moments and step count in the safetensors format,
+//! sealed by a digest. Equal checkpoints have equal bytes: names are sorted, and everything else is
+//! under one metadata key. Knows no models; it only checks the names and shapes that it is given.
 
 pub(crate) mod export;
 pub(crate) mod restore;
@@ -44,7 +44,7 @@ impl Section {
     }
 }
 
-/// What a checkpoint says about itself.
+/// The metadata of a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
     format: String,
@@ -55,7 +55,7 @@ pub(crate) struct Header {
     digest: String,
 }
 
-/// A state to be written.
+/// The contents of a checkpoint to be written.
 pub(crate) struct State<'a> {
     pub(crate) family: &'a str,
     pub(crate) optimizer: &'a str,
@@ -89,7 +89,7 @@ impl State<'_> {
     }
 }
 
-/// A checkpoint whose digest is right; its tensors are read on demand.
+/// A checkpoint whose digest was verified. Its tensors are read on demand.
 #[derive(Debug)]
 pub(crate) struct Checkpoint<'a> {
     pub(crate) header: Header,
@@ -169,12 +169,12 @@ impl<'a> Checkpoint<'a> {
     }
 }
 
-/// The weights of a state alone, as a safetensors file that other tools read. Names are field
+/// The weights of a checkpoint alone, as a safetensors file that other tools read. Names are field
 /// paths (`layers.0.weight`); a linear layer's weight is `[inputs, outputs]`, the transpose of
 /// PyTorch's, and the metadata says so.
 ///
 /// # Errors
-/// `state` is not a checkpoint.
+/// The bytes are not a checkpoint.
 pub(crate) fn weights_only(state: &[u8]) -> Result<Vec<u8>, CheckpointError> {
     #[derive(Serialize)]
     struct WeightsHeader<'a> {
@@ -183,7 +183,7 @@ pub(crate) fn weights_only(state: &[u8]) -> Result<Vec<u8>, CheckpointError> {
         linear_weight: &'static str,
     }
     let checkpoint = Checkpoint::parse(state)?;
-    // What has an average answers with it.
+    // A weight's moving average, if it has one, replaces it.
     let named = [Section::Weights, Section::Averages].map(|section| checkpoint.named(section));
     let views = named.into_iter().flatten().map(|(path, view)| (path.to_owned(), view.clone()));
     let views = views.collect();
@@ -230,7 +230,7 @@ fn digest(header: &Header, tensors: &BTreeMap<String, TensorView<'_>>) -> String
     digest_of(&header.family, &header.optimizer, header.steps, tensors)
 }
 
-/// Every part goes in with its length, so that no two different states have one input.
+/// Each part is prefixed with its length, so that different checkpoints never hash the same input.
 pub(crate) fn digest_of(
     family: &str,
     optimizer: &str,

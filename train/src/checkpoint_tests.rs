@@ -1,4 +1,4 @@
-//! Checkpoints against damage and against states of other models.
+//! Tests of checkpoints against corruption and against checkpoints of other models.
 
 use super::*;
 use proptest::prelude::*;
@@ -35,7 +35,7 @@ fn encoded(steps: u64) -> Vec<u8> {
     .unwrap()
 }
 
-/// Everything a checkpoint says, or why it says nothing.
+/// The header and all sections of a checkpoint.
 fn decoded(bytes: &[u8]) -> Result<(Header, Vec<Tensors>), CheckpointError> {
     let checkpoint = Checkpoint::open(bytes, "mlp")?;
     checkpoint.expect_optimizer("adam")?;

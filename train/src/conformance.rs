@@ -1,5 +1,5 @@
-//! The contract of [`Family`] as a check that runs against any of them. For the tests of those
-//! who bring their own model; needs no test framework and no files.
+//! A conformance suite for the contract of [`Family`], for authors of their own families. Needs no
+//! test framework and no files.
 
 use crate::family::{Family, Trained, Unit};
 use crate::{Device, Progress, UnitError, Workers, synthetic};
@@ -18,18 +18,18 @@ pub enum ConformanceError {
     /// A default is not a value that the parameter accepts.
     #[error("parameter {0} does not accept its own default")]
     Default(&'static str),
-    /// What is searched by default has no grid, or values that the parameter does not accept.
+    /// The default search domain has no grid, or has values that the parameter does not accept.
     #[error("parameter {0} does not accept all that is searched by default, or that has no grid")]
     Search(&'static str),
-    /// Equal units gave different states or metrics.
+    /// The family is not deterministic: equal units gave different checkpoints or metrics.
     #[error("{0} twice gave two results, expected one")]
     Unsteady(&'static str),
-    /// The validation does not report what the problem asks for.
+    /// Validation does not report the metrics of the problem.
     #[error("validation reports {found:?}, expected {expected:?}, all finite")]
     Metrics {
         /// Names and values as reported.
         found: crate::Metrics,
-        /// The names of the problem.
+        /// The names of the problem's metrics.
         expected: Vec<&'static str>,
     },
     /// Training does not lower the loss.
@@ -40,26 +40,26 @@ pub enum ConformanceError {
         /// Loss after training.
         last: f64,
     },
-    /// A damaged state was taken for a state.
+    /// A corrupt checkpoint was accepted.
     #[error("a state corrupted at byte {0} was restored, expected UnitError::BadState")]
     DamageAccepted(usize),
-    /// Batches were not told, or not all of them.
+    /// Not every batch was reported.
     #[error("{step} told of {done} batches of {expected}, expected batch_done after each of them")]
     BatchesUntold {
         /// Training or validation.
         step: &'static str,
-        /// How many were told.
+        /// The number of batches reported.
         done: usize,
-        /// How many there were said to be.
+        /// The number of batches announced.
         expected: usize,
     },
-    /// A unit went on although it was told to stop.
+    /// A unit continued after it was asked to stop.
     #[error("{0} went on when it was told to stop, expected UnitError::Stopped from batch_done")]
     StopIgnored(&'static str),
 }
 
-/// Checks `family` with its default parameters on small problems: classes and values of a table of
-/// numbers, categories in a sequence, and images. It may refuse some of them with
+/// Checks `family` with its default parameters on small problems: classification and regression on
+/// a numeric table, categorical sequences, and images. It may reject some of them with
 /// [`UnitError::UnfitInputs`], but not all.
 ///
 /// # Errors
@@ -68,8 +68,8 @@ pub fn check(family: &dyn Family, device: &Device) -> Result<(), ConformanceErro
     check_with(family, Config::new(), device)
 }
 
-/// The same for a program that does units, see `docs/worker.md`, with some of its parameters. It gets
-/// tables of numbers only, and no damaged states: those are found out before they reach it.
+/// The same for a worker program (see `docs/worker.md`), with some of its parameters set. It gets
+/// only numeric tables, and no corrupt checkpoints, since those are detected before they reach it.
 ///
 /// # Errors
 /// As [`check`].
@@ -108,17 +108,17 @@ fn check_with(
     if taken { Ok(()) } else { refusal }
 }
 
-/// Defaults, and what is searched by default, must be accepted.
+/// A parameter must accept its default and its default search domain.
 fn check_parameters(parameters: &[Parameter]) -> Result<(), ConformanceError> {
     for parameter in parameters {
-        // What names a program has no default, and accepts no empty text.
+        // A parameter that names a program has no default, and rejects the empty string.
         let is_left_out = parameter.default == "".into();
         if !is_left_out && !parameter.accepts.contains(&parameter.default) {
             return Err(ConformanceError::Default(parameter.name));
         }
         let Some(domain) = &parameter.search else { continue };
         let accepts = |values: Vec<Value>| values.iter().all(|it| parameter.accepts.contains(it));
-        // A grid has both ends.
+        // A grid includes both ends of the domain.
         if !domain.check_for_grid().and_then(|()| domain.grid()).is_ok_and(accepts) {
             return Err(ConformanceError::Search(parameter.name));
         }
@@ -152,7 +152,7 @@ struct Trial<'a> {
     config: Config,
     problem: &'a Problem,
     partitions: Vec<Partition>,
-    /// Of units whose progress does not matter.
+    /// For units whose progress is not checked.
     progress: Progress,
 }
 
@@ -214,7 +214,7 @@ impl Trial<'_> {
         Ok(found["loss"])
     }
 
-    /// A state that is cut or changed is refused, without a panic.
+    /// A truncated or modified checkpoint is rejected, without a panic.
     fn refuses_damage(&self) -> Result<(), ConformanceError> {
         let state = self.train(0, None)?.state;
         let places = (0..16).map(|part| part * state.len() / 16);
@@ -231,8 +231,8 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Every batch is told, a stop takes effect within one, and what was stopped gives the same as
-    /// ever when it is run again.
+    /// Every batch is reported, a stop takes effect within one batch, and a stopped unit gives the
+    /// usual result when it is run again.
     fn can_be_stopped<T: PartialEq>(
         &self,
         step: &'static str,
@@ -248,7 +248,7 @@ impl Trial<'_> {
         }
         stopped.stop();
         let ended = run(&Unit { progress: &stopped, ..unit });
-        // A program may tell of several at a time.
+        // A program may report several batches at once.
         let went_on = stopped.done() != 1 && self.family.program().is_none();
         if !matches!(ended, Err(UnitError::Stopped)) || went_on {
             return Err(ConformanceError::StopIgnored(step));

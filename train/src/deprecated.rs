@@ -10,7 +10,7 @@ impl Registry {
         self
     }
 
-    /// Whether a family of this name runs programs of users.
+    /// Whether the family of this name runs users' programs.
     #[deprecated(since = "0.4.0", note = "use `Spec::workload`, or `Family::program`")]
     pub fn is_program(&self, name: &str) -> bool {
         self.get(name).is_some_and(|family| family.program().is_some())

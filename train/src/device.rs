@@ -1,6 +1,5 @@
-//! The devices that slots compute on, chosen by name when the program runs.
-//! A device that is not built in, not there, or only pretended by software is an error here and
-//! never a panic later.
+//! The devices that slots compute on, selected by name at run time. A device that is not built in,
+//! absent, or emulated in software is an error here, never a panic later.
 
 pub mod canary;
 pub(crate) mod card;
@@ -14,17 +13,17 @@ use wallaby_data::mistake::counted;
 /// A kind of device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum DeviceKind {
-    /// The processor, one thread for each slot.
+    /// The CPU, with one thread per slot.
     #[default]
     Cpu,
-    /// Graphics cards through WebGPU, which uses their drivers for Vulkan or Metal.
+    /// GPUs through WebGPU, which uses their Vulkan or Metal drivers.
     Wgpu,
-    /// NVIDIA cards through CUDA.
+    /// NVIDIA GPUs through CUDA.
     Cuda,
 }
 
 impl DeviceKind {
-    /// From what is always there to the best.
+    /// In ascending order of preference.
     pub const ALL: [Self; 3] = [Self::Cpu, Self::Wgpu, Self::Cuda];
 }
 
@@ -44,33 +43,21 @@ pub enum DeviceError {
     /// The program was built without it.
     #[error("this build has no {0}: build with --features {0}")]
     NotBuilt(DeviceKind),
-    /// The machine has no such card, or nothing that speaks for it.
+    /// The machine has no such GPU, or no driver for it.
     #[error("no GPU is found through {kind}: {}", hint(*kind))]
-    Absent {
-        /// What was asked for.
-        kind: DeviceKind,
-    },
-    /// The card is a program that runs on the processor, slower than `cpu`.
+    Absent { kind: DeviceKind },
+    /// The GPU is a software renderer, which is slower than `cpu`.
     #[error("{name} is a software renderer that runs on the CPU: device cpu is faster")]
-    Software {
-        /// The name that it gives itself.
-        name: String,
-    },
-    /// The card is there and its first use failed.
+    Software { name: String },
+    /// The GPU exists, but its first use failed.
     #[error("{name} failed on first use, expected a working driver")]
-    Unusable {
-        /// The name that it gives itself.
-        name: String,
-    },
-    /// The card is there, beside a better one of another model: the results of the two would differ.
+    Unusable { name: String },
+    /// The GPU is a different model from a preferred one, so their results would differ.
     #[error("{name} is a different model from the first GPU, so its results would differ")]
-    Odd {
-        /// The name that it gives itself.
-        name: String,
-    },
+    Odd { name: String },
 }
 
-/// What may be missing where there is a card and none is found.
+/// Likely reasons why an existing GPU is not found.
 fn hint(kind: DeviceKind) -> &'static str {
     match kind {
         DeviceKind::Cuda => {
@@ -88,23 +75,23 @@ fn hint(kind: DeviceKind) -> &'static str {
 pub struct Device {
     kind: DeviceKind,
     inner: burn::tensor::Device,
-    /// Of a card: the rows that lie on it.
+    /// For a GPU: the rows cached in its memory.
     rows: Option<Arc<HeldRows>>,
 }
 
 impl Device {
-    /// The processor, which is always there.
+    /// The CPU, which is always available.
     pub fn cpu() -> Self {
         Self { kind: DeviceKind::Cpu, inner: burn::tensor::Device::flex(), rows: None }
     }
 
-    /// A device that is used as cards are: between two batches nothing comes back from it.
+    /// A device that is driven as a GPU: nothing is read back from it between batches.
     #[cfg(any(feature = "wgpu", feature = "cuda", test))]
     pub(crate) fn card(kind: DeviceKind, inner: burn::tensor::Device) -> Self {
         Self { kind, inner, rows: Some(Arc::default()) }
     }
 
-    /// What it is.
+    /// The kind of device.
     pub fn kind(&self) -> DeviceKind {
         self.kind
     }
@@ -119,12 +106,12 @@ impl Device {
         self.inner.clone().autodiff()
     }
 
-    /// The rows that lie on it, if it is a card.
+    /// The rows cached on the device, if it is a GPU.
     pub(crate) fn rows(&self) -> Option<&HeldRows> {
         self.rows.as_deref()
     }
 
-    /// Gives memory of models that are gone back to the system.
+    /// Releases the GPU memory of dropped models.
     pub(crate) fn give_back(&self) {
         if self.rows.is_some() {
             self.inner.memory_cleanup();
@@ -132,20 +119,21 @@ impl Device {
     }
 }
 
-/// What the slots of a node compute on: the processor, or all cards of one kind and model.
+/// The devices of a node's slots: the CPU, or all GPUs of one kind and model.
 #[derive(Debug, Clone)]
 pub struct Devices(Vec<Device>);
 
 impl Devices {
-    /// The processor.
+    /// The CPU alone.
     pub fn cpu() -> Self {
         Self(vec![Device::cpu()])
     }
 
-    /// Opens a kind of device, or the best that there is, and computes a first number on each.
+    /// Opens the devices of one kind, or of the best available kind, and runs a test computation on
+    /// each.
     ///
     /// # Errors
-    /// There is none that can be used.
+    /// None can be used.
     pub fn open(kind: Option<DeviceKind>) -> Result<Self, DeviceError> {
         let Some(kind) = kind else {
             let best = DeviceKind::ALL.into_iter().rev().find_map(|kind| Self::of_kind(kind).ok());
@@ -163,7 +151,7 @@ impl Devices {
         }
     }
 
-    /// What they are.
+    /// The kind of these devices.
     pub fn kind(&self) -> DeviceKind {
         self.first().kind()
     }
@@ -173,12 +161,12 @@ impl Devices {
         self.of_slot(0)
     }
 
-    /// The device of a slot: each card has one slot, or as many as any other.
+    /// The device of a slot. Slots are assigned to GPUs round-robin.
     pub fn of_slot(&self, slot: u32) -> &Device {
         &self.0[slot as usize % self.0.len()]
     }
 
-    /// How many slots use them well: one for each card, and one for each core of the processor.
+    /// The recommended number of slots: one per GPU, or one per CPU core.
     pub fn slots(&self) -> u32 {
         match self.kind() {
             DeviceKind::Cpu => cores(),
@@ -191,19 +179,19 @@ fn cores() -> u32 {
     std::thread::available_parallelism().map_or(1, |n| n.get() as u32)
 }
 
-/// Something that computes, or could.
+/// A detected device, usable or not.
 #[derive(Debug)]
 pub struct Candidate {
-    /// The name that it gives itself.
+    /// The name that the device reports.
     pub name: String,
     /// The open device, or why it cannot be used.
     pub device: Result<Device, DeviceError>,
 }
 
-/// Everything of a kind that this machine has, at least one.
+/// All devices of a kind on this machine; at least one.
 ///
 /// # Errors
-/// The program was built without this kind, or there is nothing of it.
+/// The program was built without this kind, or the machine has no such device.
 pub fn candidates(kind: DeviceKind) -> Result<Vec<Candidate>, DeviceError> {
     let found = match kind {
         DeviceKind::Cpu => {

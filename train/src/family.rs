@@ -1,5 +1,5 @@
-//! The contract of a model family: what a trainer asks, and what it gets.
-//! Knows nothing of networks; a family may be anything that learns from partitions.
+//! The contract between a trainer and a model family. Knows nothing of networks; a family may be
+//! anything that learns from partitions.
 
 use crate::{Cache, Device, DeviceKind, Hosting, Progress, UnitError};
 use std::collections::BTreeMap;
@@ -13,45 +13,44 @@ use wallaby_data::{PartitionRows, Problem};
 /// Metrics by name. All values are finite.
 pub type Metrics = BTreeMap<String, f64>;
 
-/// A kind of model, with its parameters. One value serves all threads.
+/// A kind of model, with its hyperparameters. One value serves all threads.
 ///
-/// Equal units over equal partitions must give equal bytes on one kind of machine, whatever else
-/// runs beside them. After each batch, of training and of validation, a family calls
-/// `unit.progress.batch_done(batches)?`: without it a unit counts as hung after a while, and cannot
+/// Equal units over equal partitions must give equal bytes within a numerics class, whatever else
+/// runs concurrently. After each training or validation batch, a family calls
+/// `unit.progress.batch_done(batches)?`. Without it a unit counts as hung after a while, and cannot
 /// be stopped. [`crate::conformance::check`] tests both.
 pub trait Family: Send + Sync {
     /// The name in `[model] family = "…"`.
     fn name(&self) -> &'static str;
 
-    /// What it is and what it is for, in a few words: `wallaby models` shows them.
+    /// A one-line description, shown by `wallaby models`.
     fn about(&self) -> &'static str {
         ""
     }
 
-    /// The parameters it understands, with defaults.
+    /// Its hyperparameters, with their defaults.
     fn parameters(&self) -> Vec<Parameter>;
 
-    /// Whether it learns from all rows at once: a study of it then has one partition, unless it says
-    /// otherwise.
+    /// Whether it trains on all rows at once. If so, a study of it has one partition by default.
     fn wants_all_rows(&self) -> bool {
         false
     }
 
-    /// The parameter that names a program of the user's, if that is what learns. Such a family is alone in
-    /// its study.
+    /// The parameter that names the user's program, if a program does the training. Such a family
+    /// cannot share a study with others.
     fn program(&self) -> Option<&'static str> {
         None
     }
 
-    /// Whether that program reads data of its own, and reports metrics of its own.
+    /// Whether that program loads its own data and reports its own metrics.
     fn reads_own_data(&self) -> bool {
         false
     }
 
-    /// Whether it can learn from such data.
+    /// Checks that the family supports this problem.
     ///
     /// # Errors
-    /// [`UnitError::UnfitInputs`] says what it does not take, or would need.
+    /// [`UnitError::UnfitInputs`], with what is unsupported or missing.
     fn takes(&self, problem: &Problem) -> Result<(), UnitError> {
         let config = complete(&self.parameters(), &Config::new());
         match self.memory(&config, problem, DeviceKind::Cpu, 1) {
@@ -60,12 +59,12 @@ pub trait Family: Send + Sync {
         }
     }
 
-    /// Bytes of the processor's memory that a unit of this configuration takes at most, beside the
-    /// `rows` rows of its partition; 0 if nobody knows. A node runs no more units at once than fit,
-    /// and refuses one that never will.
+    /// The peak host memory in bytes of a unit with this configuration, besides the `rows` rows of
+    /// its partition; 0 if unknown. A node runs only as many units at once as fit, and rejects one
+    /// that never will.
     ///
     /// # Errors
-    /// The configuration makes no model, see [`UnitError`].
+    /// The configuration does not define a valid model; see [`UnitError`].
     fn memory(
         &self,
         config: &Config,
@@ -77,8 +76,9 @@ pub trait Family: Send + Sync {
         Ok(0)
     }
 
-    /// One sequential pass over the partition: the next state of the trial. Metrics are in the
-    /// units of the partition; whoever asks brings them to those of the data file.
+    /// Trains for one sequential pass over the partition, and returns the trial's next checkpoint.
+    /// Metrics are in the partition's scaled units; the caller converts them to those of the data
+    /// file.
     ///
     /// # Errors
     /// See [`UnitError`]. A panic is for the caller to catch.
@@ -97,7 +97,7 @@ pub trait Family: Send + Sync {
         Ok((self.train(unit, partition)?, None))
     }
 
-    /// The metrics of the state over the partition, in its units; the state does not change.
+    /// The metrics of the checkpoint over the partition, in its scaled units.
     ///
     /// # Errors
     /// See [`UnitError`].
@@ -107,9 +107,9 @@ pub trait Family: Send + Sync {
         partition: &dyn PartitionRows,
     ) -> Result<Metrics, UnitError>;
 
-    /// The answers for the rows of `partition`, whose target is not looked at: class probabilities
-    /// (rows × [`Problem::outputs`]) or one value a row, in the units of the partitions it learnt
-    /// from.
+    /// The predictions for the rows of `partition`, whose target is ignored: class probabilities
+    /// (rows × [`Problem::outputs`]) or one value per row, in the scaled units of the training
+    /// partitions.
     ///
     /// # Errors
     /// [`UnitError::NoPrediction`] unless the family implements it; see [`UnitError`].
@@ -136,31 +136,30 @@ pub trait Family: Send + Sync {
     }
 }
 
-/// What a unit is given, apart from the partition.
+/// The inputs of a unit, apart from the partition.
 #[derive(Debug, Clone, Copy)]
 pub struct Unit<'a> {
     /// The trial's configuration, completed with the family's defaults.
     pub config: &'a Config,
     /// The shape of the data.
     pub problem: &'a Problem,
-    /// Which part of the training it is, in epochs: from 2.25 to 2.5 is the second of four partitions
-    /// of the third epoch.
+    /// The interval of training that the unit covers, in epochs: 2.25 to 2.5 is the second of four
+    /// partitions in the third epoch.
     pub part: [f64; 2],
-    /// Where the initial weights come from.
+    /// Seeds the initial weights.
     pub trial_seed: Seed,
-    /// Where the shuffle and the dropout come from.
+    /// Seeds the shuffle and dropout.
     pub unit_seed: Seed,
-    /// The state before the unit; `None` for an untrained model.
+    /// The checkpoint before the unit; `None` for an untrained model.
     pub state: Option<&'a [u8]>,
     /// The digest of its partition, if that is a stored one.
     pub partition: Option<Digest>,
-    /// Where derived values may be kept for later units.
+    /// A cache for derived values that later units may reuse.
     pub cache: Option<&'a dyn Cache>,
-    /// Where to compute.
     pub device: &'a Device,
-    /// Is told of every batch.
+    /// Must be notified after every batch.
     pub progress: &'a Progress,
-    /// What programs of the user are told besides.
+    /// Additional context for users' programs.
     pub hosting: &'a Hosting,
 }
 
@@ -189,10 +188,10 @@ impl<'a> Unit<'a> {
     }
 }
 
-/// What a training unit gives.
+/// The result of a training unit.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Trained {
-    /// The state after the unit.
+    /// The checkpoint after the unit.
     pub state: Vec<u8>,
     /// `loss`, the mean over the rows during the pass, and `rows`.
     pub metrics: Metrics,

@@ -1,4 +1,4 @@
-//! Cross-validation of any built-in family: a trial's state holds one model for each fold.
+//! Cross-validation of any built-in family: a trial's checkpoint holds one model for each fold.
 
 use crate::checkpoint::CheckpointError;
 use crate::family::{Family, Metrics, Trained, Unit};
@@ -10,20 +10,20 @@ use wallaby_core::parameter::Parameter;
 use wallaby_core::value::Config;
 use wallaby_data::{Folds, PartitionRows, Problem, RowsLost, Target, Width};
 
-/// The start of a state, with its version. A byte follows that says whether only the last model
-/// predicts; then each model, after its length as eight little-endian bytes.
+/// The start of a checkpoint, with its version. It is followed by a byte that says whether only the
+/// last model predicts, and then by each model, prefixed with its length as a little-endian `u64`.
 const MAGIC: &[u8] = b"wallaby folds 1\n";
 
 /// A family that is trained and validated once for each fold of the study's only partition.
 #[derive(Clone, Copy)]
 pub struct Folded<'a> {
-    /// What each fold trains.
+    /// The family that each fold trains.
     pub family: &'a dyn Family,
     /// The rows of each fold.
     pub folds: &'a Folds,
 }
 
-/// The models of a state.
+/// The per-fold models in a checkpoint.
 pub(crate) struct Models<'a> {
     all: Vec<&'a [u8]>,
     /// Folds by time: the earlier models have not seen the recent rows.
@@ -31,7 +31,7 @@ pub(crate) struct Models<'a> {
 }
 
 impl<'a> Models<'a> {
-    /// `None` for a state of one model.
+    /// `None` for a checkpoint of a single model.
     pub(crate) fn of(state: &'a [u8]) -> Option<Result<Self, CheckpointError>> {
         let read = |body: &'a [u8]| {
             let ((only_last, mut rest), mut all) = (body.split_first()?, Vec::new());
@@ -47,7 +47,7 @@ impl<'a> Models<'a> {
         Some(read(state.strip_prefix(MAGIC)?).ok_or_else(cut_off))
     }
 
-    /// The places of the models whose predictions are averaged.
+    /// The indices of the models whose predictions are averaged.
     fn predicting(&self) -> Range<usize> {
         (if self.only_last_predicts { self.all.len() - 1 } else { 0 })..self.all.len()
     }
@@ -127,7 +127,7 @@ impl Family for Folded<'_> {
         self.family.parameters()
     }
 
-    /// One model computes at a time, beside the old and the new states of all.
+    /// One model trains at a time, while the old and new checkpoints of all are held.
     fn memory(
         &self,
         config: &Config,
@@ -151,14 +151,15 @@ impl Family for Folded<'_> {
         Ok(Trained { state, metrics })
     }
 
-    /// Over the predictions of all folds together: one fold may lack a class, and with it AUC or recall.
+    /// Scores the out-of-fold predictions together, since a single fold may lack a class, and with
+    /// it AUC or recall.
     fn validate(&self, unit: &Unit<'_>, all: &dyn PartitionRows) -> Result<Metrics, UnitError> {
         match self.predict_validation(unit, all) {
             Ok(answers) if answers.iter().all(|it| it.is_finite()) => {
                 let rows: Vec<usize> = self.folds.validation().flatten().collect();
                 Ok(unrestored(&answers, unit.problem, &all.target().of_rows(&rows)))
             }
-            // The family knows its own metrics, and how to tell that it has diverged.
+            // Fall back on the family's own metrics, which also detect divergence.
             Ok(_) | Err(UnitError::NoPrediction { .. }) => {
                 let folds =
                     self.each(unit, all, false, |unit, rows| self.family.validate(unit, rows))?;
@@ -187,7 +188,7 @@ impl Family for Folded<'_> {
 /// The mean of several models' predictions.
 ///
 /// # Errors
-/// The first of `all`.
+/// The first error in `all`.
 pub fn averaged<E>(all: impl Iterator<Item = Result<Vec<f32>, E>>) -> Result<Vec<f32>, E> {
     let (mut sums, mut count) = (Vec::new(), 0.0);
     for answers in all {

@@ -1,10 +1,11 @@
 //! Trains: model families, the training and validation of units, checkpoints. The only crate
 //! that knows burn.
 //!
-//! A [`Family`] turns a unit (a trial's state and one partition) into the next state. Most
+//! A [`Family`] turns a unit (a trial's checkpoint and one partition) into the next checkpoint.
+//! Most
 //! families are neural networks: implement [`Architecture`] for a burn module and wrap it in
 //! [`Neural`]. Weights, shuffles and dropout are drawn from the seeds of the unit, never from a
-//! global generator, so equal units give equal bytes.
+//! global RNG, so equal units give equal bytes.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -16,12 +16,10 @@ use wallaby_core::value::Config;
 #[derive(Clone, Default)]
 pub struct Registry(pub(crate) BTreeMap<&'static str, Arc<dyn Family>>);
 
-/// What a study file may say of a family.
+/// A family's declaration, which study files are validated against.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Declared {
-    /// Its name.
     pub name: &'static str,
-    /// What can be set.
     pub parameters: Vec<Parameter>,
     /// See [`Family::wants_all_rows`].
     pub wants_all_rows: bool,
@@ -45,7 +43,7 @@ impl Registry {
         Self::default()
     }
 
-    /// The families that come with Wallaby.
+    /// The built-in families.
     pub fn built_in() -> Self {
         let families: [Arc<dyn Family>; 7] = [
             Arc::new(Neural(Cnn)),
@@ -60,7 +58,7 @@ impl Registry {
         Self(all.map(|family| (family.name(), family)).collect())
     }
 
-    /// The same without programs of users.
+    /// Removes the families that run users' programs.
     pub fn without_programs(mut self) -> Self {
         self.0.retain(|_, family| family.program().is_none());
         self
@@ -84,11 +82,11 @@ impl Registry {
         self.0.get(name)
     }
 
-    /// The family of a model with this configuration, and the configuration with the defaults of what
-    /// it lacks: parameters of no use to it, such as the momentum of an optimizer without one.
+    /// The family that a configuration names, and the configuration completed with defaults. It may
+    /// lack inactive parameters, such as the momentum of an optimizer without one.
     ///
     /// # Errors
-    /// [`UnitError::BadConfig`] if it names none that is here.
+    /// [`UnitError::BadConfig`] if the family is not registered.
     pub fn of(&self, config: &Config) -> Result<(&dyn Family, Config), UnitError> {
         let name = family_of(config).unwrap_or_default();
         let unknown = || UnitError::BadConfig {
@@ -105,7 +103,7 @@ impl Registry {
         self.0.keys().copied().collect()
     }
 
-    /// What a study file may say of each family.
+    /// The declaration of each family.
     pub fn declared(&self) -> Vec<Declared> {
         let declared = |family: &Arc<dyn Family>| Declared {
             name: family.name(),
@@ -123,7 +121,7 @@ impl Registry {
     }
 }
 
-/// The families that run programs of users.
+/// The families that run users' programs.
 pub(crate) fn programs() -> impl Iterator<Item = Arc<dyn Family>> {
     let programs: [Arc<dyn Family>; 4] = [
         Arc::new(Program::command()),

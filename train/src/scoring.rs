@@ -7,7 +7,8 @@ use wallaby_data::{Problem, Target};
 
 const RESAMPLES: usize = 200;
 
-/// A resample has at most so many predicted numbers. The error of all rows follows by scaling.
+/// The most predicted values in a bootstrap resample. The standard error is then rescaled to all
+/// rows.
 const RESAMPLED_MAX: usize = 4096;
 
 /// The metrics of class probabilities or predicted values, in the units of the data file.
@@ -17,7 +18,7 @@ pub fn of_predictions(predictions: &[f32], problem: &Problem, target: &Target) -
     metrics
 }
 
-/// The same in the units of the partitions.
+/// As [`of_predictions`], in the scaled units of the partitions.
 pub(crate) fn unrestored(predictions: &[f32], problem: &Problem, target: &Target) -> Metrics {
     let logit = |probability: &f32| libm::logf(probability.clamp(f32::MIN_POSITIVE, 1.0));
     let outputs: Vec<f32> = match target {

@@ -5,12 +5,12 @@ use crate::{Activation, UnitError};
 use wallaby_core::parameter::Parameter;
 use wallaby_core::value::{Config, Value};
 
-/// A view of a configuration that gives typed values, or says what is wrong with them.
+/// A typed view of a configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct Settings<'a>(pub &'a Config);
 
 impl<'a> Settings<'a> {
-    /// Checks that every declared parameter is there and has an accepted value.
+    /// Checks that every declared parameter is present and has an accepted value.
     ///
     /// # Errors
     /// [`UnitError::BadConfig`] for the first that is not.
@@ -27,15 +27,15 @@ impl<'a> Settings<'a> {
     /// A number.
     ///
     /// # Errors
-    /// It is missing or no number.
+    /// It is missing or not a number.
     pub fn number(self, name: &str) -> Result<f64, UnitError> {
         self.read(name, "a number", Value::as_f64)
     }
 
-    /// A whole number, not negative.
+    /// A non-negative integer.
     ///
     /// # Errors
-    /// It is missing or no such number.
+    /// It is missing or not such an integer.
     pub fn count(self, name: &str) -> Result<usize, UnitError> {
         self.read(name, "an integer", as_count)
     }
@@ -43,7 +43,7 @@ impl<'a> Settings<'a> {
     /// `true` or `false`.
     ///
     /// # Errors
-    /// It is missing or neither of them.
+    /// It is missing or not a boolean.
     pub fn flag(self, name: &str) -> Result<bool, UnitError> {
         let flag = |value: &Value| match value {
             Value::Bool(flag) => Some(*flag),
@@ -52,18 +52,18 @@ impl<'a> Settings<'a> {
         self.read(name, "true or false", flag)
     }
 
-    /// A word.
+    /// A string.
     ///
     /// # Errors
-    /// It is missing or no text.
+    /// It is missing or not a string.
     pub fn word(self, name: &str) -> Result<&'a str, UnitError> {
         self.read(name, "a string", Value::as_text)
     }
 
-    /// A list of whole numbers, none negative.
+    /// A list of non-negative integers.
     ///
     /// # Errors
-    /// It is missing or no such list.
+    /// It is missing or not such a list.
     pub fn counts(self, name: &str) -> Result<Vec<usize>, UnitError> {
         let list = |value: &'a Value| value.as_list()?.iter().map(as_count).collect();
         self.read(name, "a list of integers", list)

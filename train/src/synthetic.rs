@@ -1,5 +1,5 @@
-//! Small learning problems made from a seed, for tests, measurements and the canary.
-//! Not data to draw conclusions from.
+//! Small synthetic problems generated from a seed, for tests, benchmarks and the canary. Not data
+//! to draw conclusions from.
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -7,8 +7,8 @@ use std::ops::Range;
 use wallaby_core::seed::Seed;
 use wallaby_data::{Category, Image, ImageSize, Inputs, Partition, Problem, Target, Task, Width};
 
-/// A problem of `classes` clouds of points around random centres, all rows in one partition.
-/// Neighbouring clouds overlap a little; classes come in turn.
+/// A classification of `classes` blobs of points around random centres, all in one partition.
+/// Neighbouring blobs overlap a little, and the rows cycle through the classes.
 pub fn classification(
     seed: u64,
     rows: usize,
@@ -27,7 +27,8 @@ pub fn classification(
     (problem(inputs, task), Partition::of_numbers(inputs, numbers, target))
 }
 
-/// A problem of values that depend on the numbers by a bent plane and a little noise.
+/// A regression whose target is a linear function of the features, clipped from below, plus a
+/// little noise.
 pub fn regression(seed: u64, rows: usize, inputs: usize) -> (Problem, Partition) {
     let mut draw = Draw::new(seed, "regression");
     let slopes = draw.many(inputs);
@@ -40,8 +41,8 @@ pub fn regression(seed: u64, rows: usize, inputs: usize) -> (Problem, Partition)
     (problem(inputs, Task::Regression), Partition::of_numbers(inputs, numbers, target))
 }
 
-/// A problem of three classes over steps of a number and two categories. The first category of the
-/// last step decides alone, in no order that a number could tell.
+/// A three-class problem over steps with one number and two categories. The first category of the
+/// last step alone determines the class, and not monotonically.
 pub fn categories(seed: u64, rows: usize, steps: usize) -> (Problem, Partition) {
     let mut draw = Draw::new(seed, "categories");
     let length = rows + steps - 1;
@@ -58,10 +59,10 @@ pub fn categories(seed: u64, rows: usize, steps: usize) -> (Problem, Partition) 
     (problem, Partition { width, steps, starts, numbers, categories, pixels: Vec::new(), target })
 }
 
-/// The problem of [`classification`] with images for points.
+/// The problem of [`classification`], with images as points.
 pub fn images(seed: u64, rows: usize, size: ImageSize, classes: usize) -> (Problem, Partition) {
     let (mut problem, clouds) = classification(seed, rows, size.bytes(), classes);
-    // Their deviation is the root of five: next to none lies beyond black and white.
+    // The values have a standard deviation of √5, so hardly any pixel saturates.
     let pixels = clouds.numbers.iter().map(|value| (128.0 + 24.0 * value) as u8).collect();
     let image = Some(Image { size, mean: 128.0, deviation: 53.7 });
     problem.inputs = Inputs { image, steps: 1, ..Inputs::default() };
@@ -69,7 +70,7 @@ pub fn images(seed: u64, rows: usize, size: ImageSize, classes: usize) -> (Probl
     (problem, Partition { width, pixels, numbers: Vec::new(), ..clouds })
 }
 
-/// The rows cut into `parts` partitions of nearly equal size, in order.
+/// Splits the rows into `parts` partitions of nearly equal size, in order.
 pub fn cut(whole: &Partition, parts: usize) -> Vec<Partition> {
     let rows_each = whole.rows().div_ceil(parts.max(1)).max(1);
     let starts = (0..whole.rows()).step_by(rows_each);
@@ -103,8 +104,7 @@ fn labels(classes: usize) -> Vec<String> {
     (0..classes).map(|class| class.to_string()).collect()
 }
 
-/// Deviates of mean zero and variance one: the sum of three uniform numbers, near enough to a
-/// normal deviate.
+/// Approximately standard normal draws: the sum of three uniform numbers.
 struct Draw(ChaCha8Rng);
 
 impl Draw {

@@ -1,4 +1,4 @@
-//! What tests of families share: problems that ask for one ability, and training on them.
+//! Helpers for tests of families: problems that each need one ability, and a training loop.
 
 use crate::{Device, Family, Metrics, Progress, Unit, synthetic};
 use wallaby_core::parameter::complete;
@@ -40,7 +40,7 @@ pub(crate) fn trained_on(
     family.validate(&Unit { state: state.as_deref(), ..start }, whole).unwrap()
 }
 
-/// Images of 8 × 8 with a short bar somewhere in them: lying in class 0, standing in class 1.
+/// 8 × 8 images with a short bar at a random position: horizontal in class 0, vertical in class 1.
 pub(crate) fn bars(seed: u64, rows: usize) -> (Problem, Partition) {
     const SIDE: usize = 8;
     let size = ImageSize { height: SIDE as u32, width: SIDE as u32, channels: 1 };
@@ -59,7 +59,7 @@ pub(crate) fn bars(seed: u64, rows: usize) -> (Problem, Partition) {
     (problem, whole)
 }
 
-/// Sequences of a category, of which the first one alone decides.
+/// Sequences of one category, in which the first step alone determines the class.
 pub(crate) fn recall(seed: u64, rows: usize, steps: usize) -> (Problem, Partition) {
     let (mut problem, drawn) = synthetic::categories(seed, rows * steps, 1);
     let categories: Vec<i32> = drawn.categories.iter().step_by(2).copied().collect();

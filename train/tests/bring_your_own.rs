@@ -1,5 +1,5 @@
-//! A family from outside the crate, with the public interface alone: a residual network with
-//! normalisation, and a family that is no network at all.
+//! Tests of families defined outside the crate, using only the public API: a residual network with
+//! normalisation, and a family that is not a network.
 
 use std::panic::catch_unwind;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ impl Architecture for ResidualFamily {
     }
 }
 
-/// Panics while it trains, and takes a table of numbers alone.
+/// Panics in training mode, and takes only numeric features.
 #[derive(Debug, Module)]
 struct Clumsy {
     linear: Linear,
@@ -108,7 +108,7 @@ impl Architecture for ClumsyFamily {
     }
 }
 
-/// Forgets everything: its state is a constant and its answers are always wrong.
+/// Learns nothing: its checkpoint and its metrics are constant.
 struct Forgetful;
 
 impl Family for Forgetful {

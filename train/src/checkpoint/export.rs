@@ -1,4 +1,4 @@
-//! Models in forms that other programs read.
+//! Exports models in formats that other programs read.
 
 use crate::CheckpointError;
 use crate::checkpoint::weights_only;
@@ -7,25 +7,24 @@ use crate::folded::Models;
 use std::collections::BTreeMap;
 use wallaby_programs::checkpoint::Checkpoint;
 
-/// A model for other programs.
+/// An exported model file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exported {
-    /// The end of the file's name, which tells its form.
+    /// The file extension, which identifies the format.
     pub ending: &'static str,
-    /// The file.
     pub bytes: Vec<u8>,
 }
 
-/// The files that a program of the user's has kept, by their path; none for other models.
+/// The files that a user's program saved in a checkpoint, by path; empty for other models.
 pub fn kept_files(state: &[u8]) -> BTreeMap<String, Vec<u8>> {
     Checkpoint::decode(state).map(Checkpoint::into_epoch_files).unwrap_or_default()
 }
 
-/// The model of a state: networks as safetensors, trees as a model of XGBoost in JSON, and anything else
-/// as it is. The models of several folds come in a tar archive.
+/// Exports the model in a checkpoint: networks as safetensors, trees as XGBoost JSON, and anything
+/// else unchanged. The models of several folds are put in a tar archive.
 ///
 /// # Errors
-/// The state is damaged.
+/// The checkpoint is corrupt.
 pub fn exported(state: &[u8]) -> Result<Exported, CheckpointError> {
     if let Some(folds) = Models::of(state) {
         return match folds?.exported() {

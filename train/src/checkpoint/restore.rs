@@ -1,5 +1,5 @@
-//! A network as a unit finds it: built from the configuration, filled from the state or, at the
-//! start of a trial, from the trial's seed.
+//! Restores a unit's network: built from the configuration, then loaded from the checkpoint or, at
+//! the start of a trial, initialised from the trial's seed.
 
 use crate::checkpoint::{Checkpoint, Section};
 use crate::networks::weights::{self, Shapes, Slot, Tensors};
@@ -9,7 +9,7 @@ use burn::tensor::Device;
 use std::collections::BTreeMap;
 use wallaby_core::seed::Seed;
 
-/// The state of the unit, if it has one, of the right family and undamaged.
+/// The unit's checkpoint, if it has one, verified to be intact and of this family.
 pub(crate) fn checkpoint<'a>(
     architecture: &impl Architecture,
     unit: &Unit<'a>,
@@ -35,7 +35,7 @@ pub(crate) fn network<A: Architecture>(
     Ok(weights::load(network, values))
 }
 
-/// The network with the averages of its weights, if the state has any.
+/// The network with its averaged weights, if the checkpoint has any.
 pub(crate) fn averaged<N: Network>(
     network: N,
     checkpoint: Option<&Checkpoint<'_>>,

@@ -1,14 +1,14 @@
-//! Finds graphics cards and proves that they work before a trial depends on them.
-//! Trusts no driver: what they answer is checked, where they panic it is caught.
+//! Finds GPUs, and checks that they work before a trial depends on them. Drivers are not trusted:
+//! their results are verified, and their panics are caught.
 
 use super::{Candidate, Device, DeviceError, DeviceKind};
 use burn::tensor::{DeviceType, Tensor};
 use std::panic::catch_unwind;
 
-/// If it is set, software that behaves like a card counts as one. For tests.
+/// If this variable is set, a software renderer counts as a GPU. For tests.
 const SOFTWARE: &str = "WALLABY_SOFTWARE_CARDS";
 
-/// All cards that `device_type` lists, each with its state.
+/// All GPUs that `device_type` lists, each opened or with its error.
 pub(super) fn cards(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate> {
     let list = || {
         let mut found = burn::tensor::Device::enumerate(device_type).into_vec();
@@ -20,7 +20,7 @@ pub(super) fn cards(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate>
     let mut check = |inner: burn::tensor::Device| {
         let identity = catch_unwind(|| inner.identity()).unwrap_or_default();
         let name = identity.as_ref().map_or("a card", |identity| &identity.name).to_owned();
-        // What is no card has no place in the machine.
+        // A software renderer has no physical location.
         let software = identity.is_some_and(|identity| identity.physical.is_none());
         let device = if software && std::env::var_os(SOFTWARE).is_none() {
             Err(DeviceError::Software { name: name.clone() })
@@ -36,7 +36,8 @@ pub(super) fn cards(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate>
     silently(|| catch_unwind(list).unwrap_or_default().into_iter().map(&mut check).collect())
 }
 
-/// Keeps away what drivers print about the machine meanwhile: the answer is in the result.
+/// Suppresses what drivers print to standard error during `work`. The result has the same
+/// information.
 #[cfg(unix)]
 fn silently<T>(work: impl FnOnce() -> T) -> T {
     let (kept, nowhere) = (rustix::io::dup(std::io::stderr()), std::fs::File::create("/dev/null"));
@@ -55,20 +56,20 @@ fn silently<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Whether it is a card of its own, rather than a part of the processor, which is slower.
+/// Whether it is a discrete GPU rather than an integrated one, which is slower.
 #[cfg(feature = "wgpu")]
 fn is_discrete(device: &burn::tensor::Device, all: usize) -> bool {
     let numbered = |index| burn::tensor::DeviceKind::DiscreteGpu(index);
     (0..all).any(|index| *device == burn::tensor::Device::wgpu(numbered(index)))
 }
 
-/// All cards for CUDA are.
+/// All CUDA GPUs are discrete.
 #[cfg(not(feature = "wgpu"))]
 fn is_discrete(_: &burn::tensor::Device, _: usize) -> bool {
     true
 }
 
-/// The service thread of a card without a driver dies at its first tensor, not before.
+/// Runs a test computation. Without a driver, a GPU's service thread only dies at its first tensor.
 fn computes(device: &burn::tensor::Device) -> bool {
     let sum = Tensor::<1>::ones([4], device).sum().try_into_data();
     sum.is_ok_and(|data| data.as_slice::<f32>().is_ok_and(|values| values == [4.0]))

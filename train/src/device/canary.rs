@@ -1,5 +1,6 @@
-//! The numerics class of a device: machines whose canaries agree compute the same bits.
-//! Vector width and cache sizes change the order of sums; nothing else of a machine is asked.
+//! The numerics class of a device: machines whose canaries agree compute the same bits. Vector
+//! width and cache sizes change the order of summation, so the class is measured rather than
+//! derived from the hardware.
 
 use crate::checkpoint::{Checkpoint, digest_of};
 use crate::family::{Family, Unit};
@@ -16,17 +17,17 @@ use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
 use wallaby_data::Problem;
 
-/// More than the block of 512 into which a matrix product may cut its sums.
+/// Larger than the block size of 512 into which a matrix product may split its sums.
 const INPUTS: usize = 600;
 
 /// Outputs of the first layer.
 const HIDDEN: usize = 13;
 
-/// Raised whenever a built-in family computes other bits than before on the same machine. Stored
+/// Increment this whenever a built-in family computes different bits on the same machine. Stored
 /// studies then see another class, rather than results that do not reproduce.
 const REVISION: u8 = 1;
 
-/// A network of the operations in which processors are known to differ.
+/// A network made of the operations in which CPUs are known to differ.
 #[derive(Debug, Module)]
 struct Probe {
     inputs: InputLayer,
@@ -77,7 +78,7 @@ impl Architecture for ProbeArchitecture {
 /// Trains a small network for five steps; equal digests mean equal numerics.
 ///
 /// # Errors
-/// The device does not compute.
+/// The computation fails on this device.
 pub fn canary(device: &Device) -> Result<Digest, UnitError> {
     let (problem, partition) = synthetic::regression(0, 75, INPUTS);
     let family = Neural(ProbeArchitecture);

@@ -1,6 +1,6 @@
-//! What graphics cards do themselves: they keep rows, losses, weights and moments, so that between two
-//! batches of a unit nothing comes back from them. The processor has ways of its own, which are faster
-//! there. All of this runs on the processor too, and is tested there.
+//! The GPU training path. Rows, losses, weights and optimizer moments stay on the device, so
+//! nothing is read back between the batches of a unit. The CPU has its own, faster path, but this
+//! code also runs there and is tested there.
 
 mod held_rows;
 mod losses;

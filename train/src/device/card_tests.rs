@@ -1,4 +1,4 @@
-//! Families on a graphics card, beside the processor. Software that behaves like a card will do.
+//! Compares families on a GPU with the CPU. A software renderer will do.
 
 use crate::checkpoint::restore;
 use crate::kernels::operation::is_on_cpu;
@@ -12,7 +12,7 @@ use wallaby_core::seed::Seed;
 use wallaby_core::value::Value;
 use wallaby_data::{ImageSize, Partition, Problem};
 
-/// A card, or nothing where there is none, unless software is to stand in for it.
+/// A GPU, or `None` to skip the test. With `WALLABY_SOFTWARE_CARDS` set, its absence is a failure.
 fn card() -> Option<Device> {
     match Devices::open(Some(DeviceKind::Wgpu)) {
         Ok(devices) => Some(devices.first().clone()),

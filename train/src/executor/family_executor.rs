@@ -16,9 +16,8 @@ use wallaby_programs::executor::UnitData;
 
 /// The executor of a study of model families.
 pub struct FamilyExecutor {
-    /// The families that trials may be of.
+    /// The model families that trials can use.
     pub families: Registry,
-    /// Where to compute.
     pub devices: Devices,
     /// The study's data.
     pub data: Arc<StudyData>,
@@ -28,7 +27,7 @@ pub struct FamilyExecutor {
     pub hosting: Hosting,
 }
 
-/// A model to compute with.
+/// A model's configuration, checkpoint and context for one computation.
 struct Model<'a> {
     config: &'a Config,
     state: Option<Digest>,
@@ -42,7 +41,8 @@ struct Model<'a> {
 type Action<T> = fn(&dyn Family, &crate::Unit<'_>, &dyn PartitionRows) -> Result<T, UnitError>;
 
 impl FamilyExecutor {
-    /// Also returns the model's memory, which its result may still take.
+    /// Loads the model and its input, and runs `call`. Also returns the memory reservation, which
+    /// the result may still need.
     fn call<T>(
         &self,
         model: Model<'_>,
@@ -56,7 +56,7 @@ impl FamilyExecutor {
         let folded = problem.folds.as_ref().map(|folds| Folded { family, folds });
         let family = folded.as_ref().map_or(family, |folded| folded);
 
-        // Before anything of it is in memory.
+        // Reserve before loading anything.
         let needed = family.memory(&config, problem, self.devices.kind(), input.rows());
         let needed = needed.map_err(|error| failure(error, None))?;
         let room = memory.room(needed, progress).map_err(|error| match error {
@@ -115,8 +115,9 @@ impl FamilyExecutor {
         })
     }
 
-    /// Which part of its training a unit is, in epochs, if the trial visits the partitions in their
-    /// cycle. In another order a unit has the same part, so that it can be done again alone.
+    /// The unit's interval of the training, in epochs, assuming that the trial visits the
+    /// partitions in rotation. It is the same under any other order, so that the unit can be
+    /// recomputed on its own.
     fn part(&self, unit: &Unit) -> [f64; 2] {
         let epochs = f64::from(unit.epoch.0.saturating_sub(1));
         let partitions = self.data.manifest.partitions.len().max(1) as u32;
@@ -192,7 +193,7 @@ impl Predictor for FamilyExecutor {
     }
 }
 
-/// What a model's error means for the study.
+/// Maps a model's error to the unit's failure.
 fn failure(error: UnitError, input: Option<Digest>) -> Failure {
     let detail = error.to_string();
     match (error, input) {

@@ -1,6 +1,6 @@
-//! The memory of this process, which all of its trainers share: they wait here until there is room
-//! for their models, and find here the rows that they work on, each partition once for all. What has
-//! room is decided in `core::memory`.
+//! The memory budget that all trainers of this process share. Trainers wait here for memory for
+//! their models, and share one in-memory copy of each partition. Admission and eviction are decided
+//! in `core::memory`.
 
 use crate::{Cache, Cached, Progress, UnitError};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,16 +12,16 @@ use wallaby_core::memory::{Shares, Ticket, TooLarge, Units};
 use wallaby_core::record::Blob;
 use wallaby_data::PartitionRows;
 
-/// How often a unit that waits for memory says that it does not hang, and looks whether it is to
+/// How often a unit that waits for memory signals that it is not hung, and checks whether it should
 /// stop.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Memory of a known size.
+/// A fixed memory budget.
 #[derive(Debug)]
 pub struct Memory {
     shares: Shares,
     held: Mutex<Held>,
-    /// Rings when a unit gives something back, and when a reading ends.
+    /// Notified when a unit releases memory, and when a partition has been loaded.
     changed: Condvar,
 }
 
@@ -34,17 +34,17 @@ struct Held {
     cached: BTreeMap<Digest, Cached>,
 }
 
-/// Why a unit gets no room for its model.
+/// Why a unit cannot reserve memory for its model.
 #[derive(Debug, Clone, PartialEq)]
 pub enum NoRoom {
-    /// There will never be enough.
+    /// The model exceeds the whole budget.
     Never(TooLarge),
-    /// It was told to stop while it waited.
+    /// The unit was stopped while it waited.
     Stopped(UnitError),
 }
 
 impl Memory {
-    /// So many bytes for a process that runs at most `slots` units at once.
+    /// A budget of `bytes` for a process that runs at most `slots` units at once.
     pub fn new(bytes: u64, slots: u32) -> Arc<Self> {
         let shares = Shares::of(bytes);
         let units = Units::new(shares, slots as usize);
@@ -53,25 +53,25 @@ impl Memory {
         Arc::new(Self { shares, held: Mutex::new(held), changed: Condvar::new() })
     }
 
-    /// How it is shared out.
+    /// How the budget is divided.
     pub fn shares(&self) -> Shares {
         self.shares
     }
 
-    /// Waits until there is room for a model of so many bytes; whoever came earlier comes first.
+    /// Reserves `bytes` for a model, waiting in FIFO order until they are available.
     ///
     /// # Errors
     /// See [`NoRoom`].
     pub fn room(self: &Arc<Self>, bytes: u64, progress: &Progress) -> Result<Room, NoRoom> {
         let mut held = self.held();
         let ticket = held.units.get_in_line(bytes).map_err(NoRoom::Never)?;
-        // From here on it leaves the line in whichever way this ends.
+        // From here on, dropping the reservation leaves the queue, however this function returns.
         let room = Room { memory: Arc::clone(self), ticket };
         loop {
             if let Some(gone) = held.units.admit(ticket) {
                 held.drop_rows(&gone);
                 drop(held);
-                // The next in line may fit as well.
+                // The next in the queue may fit as well.
                 self.changed.notify_all();
                 return Ok(room);
             }
@@ -84,9 +84,9 @@ impl Memory {
         }
     }
 
-    /// The rows of a partition: those in memory, or what `read` gives, which is told whether to bring
-    /// them to memory. Who wants rows that are being read waits for them; if that fails, each tries
-    /// for itself.
+    /// The rows of a partition, from memory or else from `read`, whose argument says whether to
+    /// load them into memory. Concurrent callers wait for one read; if it fails, each tries again
+    /// itself.
     ///
     /// # Errors
     /// Those of `read`.
@@ -121,7 +121,7 @@ impl Memory {
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
-        // No change of what is held can stop half way and leave it wrong.
+        // No update can panic halfway and leave the state inconsistent.
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -155,7 +155,7 @@ impl Held {
     }
 }
 
-/// The reading of a partition, until it ends, in whichever way.
+/// Marks a partition as being read until it is dropped, also on error or panic.
 struct Reading<'a> {
     memory: &'a Memory,
     digest: Digest,
@@ -173,7 +173,7 @@ impl Drop for Reading<'_> {
     }
 }
 
-/// Room for a model, until it is dropped.
+/// Memory reserved for a model, released on drop.
 #[derive(Debug)]
 pub struct Room {
     memory: Arc<Memory>,
@@ -187,7 +187,7 @@ impl Drop for Room {
     }
 }
 
-/// The rows of a partition; those in memory stay there at least until this is dropped.
+/// The rows of a partition. If they are in memory, they are not evicted until this is dropped.
 #[derive(Debug)]
 pub struct Rows {
     rows: Arc<dyn PartitionRows>,

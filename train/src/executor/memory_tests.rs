@@ -1,4 +1,4 @@
-//! Rows that are read once, and models that wait for each other.
+//! Tests of partition sharing and of waiting for memory.
 
 use super::*;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,7 +15,7 @@ fn blob(number: u8, bytes: u64) -> Blob {
     Blob { digest: Digest([number; 32]), rows: 1, bytes }
 }
 
-/// Memory with room for so many bytes of rows and models.
+/// A budget, and how many of its bytes are for rows and models.
 fn memory() -> (Arc<Memory>, u64) {
     let memory = Memory::new(128 << 20, 2);
     let units = memory.shares().units;
@@ -33,7 +33,7 @@ fn a_partition_is_in_memory_once_and_read_from_its_file_if_it_does_not_fit() {
     let first = memory.rows(blob(1, all / 2), read).unwrap();
     let again = memory.rows(blob(1, all / 2), read).unwrap();
     assert!(Arc::ptr_eq(&first.rows, &again.rows));
-    // The first is at work: there is no room for more than half.
+    // The first partition is in use, so only half of the budget is free.
     assert_eq!(memory.rows(blob(2, all / 2 + 1), read).unwrap().rows(), 2, "in its file");
     assert_eq!(reads.load(Ordering::Relaxed), 2);
     drop((first, again));

@@ -24,19 +24,19 @@ const HEARTBEAT: Duration = Duration::from_millis(200);
 
 /// The data of one study on this node.
 pub struct StudyData {
-    /// What the data asks of a model.
+    /// The model's inputs and task.
     pub problem: Problem,
     /// Which blob is which partition.
     pub manifest: Manifest,
     /// Partitions and checkpoints.
     pub store: Arc<dyn Store>,
-    /// Where a damaged or missing partition can be had again.
+    /// Restores a corrupt or missing partition.
     pub source: Arc<Source>,
-    /// The memory of all studies.
+    /// The memory budget, shared by all studies.
     pub memory: Arc<Memory>,
 }
 
-/// The data that a model is given.
+/// The input data of a computation.
 #[derive(Clone, Copy)]
 pub enum Input<'a> {
     /// A partition in the store.
@@ -126,7 +126,7 @@ impl Dataset for StudyData {
 }
 
 impl StudyData {
-    /// Where the rows are that a step works on.
+    /// The input data of a step.
     pub(super) fn input_of(&self, step: Step) -> Result<Input<'_>, Failure> {
         let first = self.manifest.blobs_of(step).next().copied();
         let first = first.ok_or_else(|| Failure::DataUnusable(format!("there is no {step}")))?;
@@ -161,7 +161,8 @@ impl StudyData {
         Ok(OpenInput { data: self, content })
     }
 
-    /// The names and files of shards whose content is what the study started with.
+    /// Verifies shards against their digests, restoring any that changed. Returns their names and
+    /// paths.
     fn verified(
         &self,
         shards: &[Shard],
@@ -170,7 +171,8 @@ impl StudyData {
         let verify = |shard: &Shard| {
             if let Err(damage) = self.check(shard) {
                 tracing::warn!(damage, "restoring a shard from its source");
-                // Otherwise this node would go on offering it. A user's file is only unlinked from.
+                // Remove it, or this node would keep offering it. For a user's file this only
+                // removes the link.
                 self.store.remove(shard.blob.digest)?;
                 let restored = (self.source)(shard.blob.digest).and_then(|()| self.check(shard));
                 restored.map_err(|_| {
@@ -193,7 +195,7 @@ impl StudyData {
         })
     }
 
-    /// Says what is wrong with a shard.
+    /// Checks a shard against its digest. An error describes the problem.
     fn check(&self, shard: &Shard) -> Result<(), String> {
         let Shard { name, blob } = shard;
         let target = fs::read_link(self.store.path(blob.digest)).ok();
@@ -207,7 +209,8 @@ impl StudyData {
         }
     }
 
-    /// What a family needs to know of shards: the targets of a raw table, and nothing of users' files.
+    /// The rows that a family gets for shards: the targets of a raw table, and nothing for users'
+    /// own files.
     fn targets(&self, shards: &[Shard]) -> Result<Partition, Failure> {
         let target = match shards {
             [Shard { name, blob }] if blob.rows > 0 => File::open(self.store.path(blob.digest))
@@ -218,10 +221,10 @@ impl StudyData {
         Ok(Partition::of_numbers(0, Vec::new(), target))
     }
 
-    /// The rows of a part of the data; one that is damaged or gone is made again from its source.
+    /// The rows of a partition. A corrupt or missing one is restored from its source.
     ///
     /// # Errors
-    /// The source is gone as well, or the store fails.
+    /// The source is unavailable too, or the store fails.
     pub fn rows(&self, blob: Blob) -> Result<Rows, Failure> {
         self.memory.rows(blob, |hold| {
             let damage = match self.open_stored(blob.digest, hold) {
@@ -258,9 +261,9 @@ impl StudyData {
     }
 }
 
-/// Why a partition of the store cannot be opened.
+/// Why a stored partition cannot be opened.
 enum Unopened {
-    /// It is gone or damaged, in words: there may be another copy.
+    /// It is missing or corrupt, as described; another replica may be intact.
     Damaged(String),
     Store(StoreError),
 }

@@ -1,5 +1,5 @@
 //! Convolutional networks for images, the family `cnn`: blocks of a convolution and a pooling that
-//! halves the image, and after them a perceptron, which is given all other inputs too.
+//! halves the image, then an MLP head, which also gets all other inputs.
 
 use crate::families::mlp::{Perceptron, widths};
 use crate::kernels::images::{Pooling, batch_norm, convolve, flatten, pool};
@@ -15,7 +15,7 @@ use wallaby_core::space::Domain;
 use wallaby_core::value::Config;
 use wallaby_data::{Inputs, Problem};
 
-/// Blocks that are worth a try on small images.
+/// The default search space of channel counts, for small images.
 const BLOCKS: &[&[i64]] = &[&[16, 32], &[32, 64], &[32, 64, 128]];
 
 const CHANNELS: &str = "Output channels of each block; a block halves the height and width.";
@@ -36,7 +36,7 @@ pub struct Convolutional {
     augmentation: Augmentation,
 }
 
-/// A convolution, and what follows it.
+/// A convolution, with its batch normalisation, pooling and activation.
 #[derive(Debug, Module)]
 pub(crate) struct Block {
     convolution: Conv2d,
@@ -79,7 +79,7 @@ impl Architecture for Cnn {
     fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
         let settings = Settings(config);
         let (_, mut height, mut width) = image_of(&problem.inputs, self.name()).ok()?;
-        // Where the pooling is part of the convolution, nothing has the size from before it.
+        // When pooling is fused into the convolution, the unpooled output is never stored.
         let is_one = !settings.flag("batch_norm").ok()? && settings.word("pooling").ok()? == "max";
         let values = settings.counts("channels").ok()?.into_iter().map(|channels| {
             let before = if is_one { 0 } else { height * width };
@@ -119,7 +119,8 @@ impl Architecture for Cnn {
     }
 }
 
-/// Channels, height and width of the images of a problem; all steps of an example are channels.
+/// The channels, height and width of a problem's images. The steps of an example are stacked as
+/// channels.
 pub(crate) fn image_of(
     inputs: &Inputs,
     family: &'static str,
@@ -132,7 +133,7 @@ pub(crate) fn image_of(
     Ok((channels, image.size.height as usize, image.size.width as usize))
 }
 
-/// What is left of a length after a block: a single pixel stays.
+/// A side's length after pooling; at least 1.
 fn halved(length: usize) -> usize {
     (length / 2).max(1)
 }

@@ -1,5 +1,5 @@
-//! The linear model, the family `linear`: logistic regression for classes, linear regression for
-//! values. What a simple model reaches tells what a larger one is worth.
+//! The linear model, the family `linear`: logistic regression for classification, linear regression
+//! otherwise. It is the baseline for larger models.
 
 use crate::families::mlp::Perceptron;
 use crate::optimization::recipe::Recipe;
@@ -26,7 +26,7 @@ impl Architecture for Linear {
     }
 
     fn parameters(&self) -> Vec<Parameter> {
-        // There is nothing that large steps could spoil.
+        // The problem is convex, so large learning rates are safe.
         let rates = Domain::Float { low: 1e-3, high: 0.1, scale: Scale::Log, points: Some(5) };
         let rate = Recipe::parameters().into_iter().find(|it| it.name == "learning_rate");
         rate.map(|rate| rate.searched(rates)).into_iter().collect()
@@ -38,7 +38,8 @@ impl Architecture for Linear {
         problem: &Problem,
         device: &Device,
     ) -> Result<Perceptron, UnitError> {
-        // With a number for each output, a category can speak for each of them on its own.
+        // An embedding as wide as the output lets a category contribute to each output
+        // independently.
         let inputs = InputLayer::new(&problem.inputs, problem.outputs(), device);
         let widths = [inputs.width(), problem.outputs()];
         Ok(Perceptron::new(inputs, &widths, device))

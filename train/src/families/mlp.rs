@@ -1,5 +1,5 @@
 //! The multilayer perceptron, the family `mlp`: linear layers with an activation and dropout
-//! between them, over all inputs side by side. Without hidden layers it is linear or logistic
+//! between them, over all inputs concatenated. Without hidden layers it is linear or logistic
 //! regression.
 
 use crate::kernels::dense::dense;
@@ -13,7 +13,7 @@ use wallaby_core::space::{Domain, Scale};
 use wallaby_core::value::{Config, Value};
 use wallaby_data::{Inputs, Problem};
 
-/// Hidden layers that are worth a try on small and middle-sized tables.
+/// The default search space of hidden layers, for small and medium tables.
 const SHAPES: &[&[i64]] = &[&[32], &[128], &[256], &[64, 32], &[128, 64], &[256, 128]];
 
 const HIDDEN: &str = "Hidden layer sizes; an empty list gives a linear model.";
@@ -71,8 +71,7 @@ impl Architecture for Mlp {
 }
 
 impl Perceptron {
-    /// A perceptron with its settings of `config`, over inputs and `features` numbers that other
-    /// layers make of an example.
+    /// An MLP configured by `config`, over `inputs` plus `features` values from earlier layers.
     pub(crate) fn read(
         config: &Config,
         inputs: &Inputs,
@@ -88,7 +87,7 @@ impl Perceptron {
         Ok(Self { activation, dropout, ..Self::new(inputs, &widths.concat(), device) })
     }
 
-    /// Layers of these widths, the first of which is that of what goes in.
+    /// Layers of these widths, the first of which is the input width.
     pub(crate) fn new(inputs: InputLayer, widths: &[usize], device: &Device) -> Self {
         let steps = widths.windows(2).map(|pair| (pair[0], pair[1]));
         let linear = |(inputs, outputs)| LinearConfig::new(inputs, outputs).init(device);
@@ -96,7 +95,8 @@ impl Perceptron {
         Self { inputs, layers, activation: Activation::Relu, dropout: 0.0 }
     }
 
-    /// Answers from what other layers have made of the examples, and from their inputs.
+    /// The forward pass as a head: over the `features` of earlier layers, concatenated with the
+    /// batch's other inputs.
     pub(crate) fn join(&self, features: Tensor<2>, batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let values = match self.inputs.width() {
             0 => features,
@@ -105,7 +105,7 @@ impl Perceptron {
         self.answer(values, mode)
     }
 
-    /// How a parameter of a network starts that ends in this perceptron, its field `head`.
+    /// The initialiser of a parameter in a network whose field `head` is this MLP.
     pub(crate) fn initial_below(&self, path: &str, shape: &[usize], built: bool) -> Initial {
         match path.strip_prefix("head.") {
             Some(path) => self.initial(path, shape, built),
@@ -113,7 +113,7 @@ impl Perceptron {
         }
     }
 
-    /// Answers from the numbers that the first layer is given.
+    /// The forward pass from the input of the first linear layer.
     pub(crate) fn answer(&self, mut values: Tensor<2>, mode: &mut Mode) -> Tensor<2> {
         let Some((last, hidden)) = self.layers.split_last() else { return values };
         for layer in hidden {

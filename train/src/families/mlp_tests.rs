@@ -1,4 +1,4 @@
-//! The perceptron: its shapes, its first weights, and what it can learn.
+//! Tests of the MLP: its shapes, its initial weights, and what it can learn.
 
 use super::*;
 use crate::networks::weights;

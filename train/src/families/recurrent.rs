@@ -1,5 +1,5 @@
-//! Recurrent networks for sequences, the family `recurrent`: they read an example step by step, and
-//! answer from what they remember at its end.
+//! Recurrent networks (GRU, LSTM) for sequences, the family `recurrent`. They predict from the
+//! hidden state after the last step.
 
 use crate::families::mlp::Perceptron;
 use crate::families::sequence::{self, steps_of};
@@ -31,12 +31,12 @@ pub struct Reader {
     dropout: f64,
 }
 
-/// A layer that remembers: `units` numbers of an example.
+/// One GRU or LSTM layer with a hidden state of `units` values.
 #[derive(Debug, Module)]
 pub(crate) struct Memory {
-    /// Of the step, to all gates side by side.
+    /// Projects the input to all gates, concatenated.
     input: Linear,
-    /// Of what is remembered, to the same.
+    /// Projects the hidden state to all gates, concatenated.
     recurrent: Linear,
     #[module(skip)]
     cell: Cell,
@@ -108,7 +108,7 @@ impl Network for Reader {
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
         match shape {
-            // Gates flatten out on both sides.
+            // Gates saturate on both sides.
             [inputs, gates] if path.starts_with("layers.") => {
                 Initial::glorot(*inputs, gates / self.layers[0].cell.gates())
             }

@@ -1,5 +1,5 @@
-//! Residual networks for images, the family `resnet`: three stages of blocks that add to what they
-//! are given, each stage with half the height and width and twice the channels of the one before.
+//! Residual networks for images, the family `resnet`: three stages of residual blocks, each stage
+//! with half the height and width and twice the channels of the one before.
 //!
 //! Source: He et al., Deep Residual Learning for Image Recognition (2015), section 4.2.
 
@@ -37,12 +37,12 @@ pub struct Residual {
     augmentation: Augmentation,
 }
 
-/// Two convolutions, whose result is added to what went in.
+/// A residual block: two convolutions, whose output is added to the input.
 #[derive(Debug, Module)]
 pub(crate) struct Block {
     first: Convolution,
     second: Convolution,
-    /// Brings what went in to the shape of what comes out, where that is another one.
+    /// A projection shortcut, if the output shape differs from the input's.
     shortcut: Option<Convolution>,
 }
 
@@ -113,7 +113,7 @@ impl Architecture for Resnet {
 
 impl Convolution {
     fn new(channels: [usize; 2], kernel: usize, stride: usize, device: &Device) -> Self {
-        // What keeps the size of an image at a stride of 1.
+        // This padding preserves the image size at a stride of 1.
         let edge = kernel / 2;
         let convolution = Conv2dConfig::new(channels, [kernel; 2])
             .with_stride([stride; 2])
@@ -161,7 +161,8 @@ impl Network for Residual {
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
         let last = format!("head.layers.{}.weight", self.head.layers.len() - 1);
         match shape {
-            // Averages over an image vary little, and a head with small weights learns slowly from them.
+            // Globally pooled features vary little, so a head with small weights would learn
+            // slowly.
             [inputs, outputs] if path == last => Initial::glorot(*inputs, *outputs),
             [inputs, _]
                 if path.starts_with("head.layers.") && !self.head.activation.saturates() =>

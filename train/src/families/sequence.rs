@@ -1,4 +1,4 @@
-//! What all networks for sequences share.
+//! Code shared by the sequence networks.
 
 use crate::settings::Settings;
 use crate::{Architecture, Mlp, UnitError};
@@ -10,7 +10,7 @@ use wallaby_data::{Inputs, Problem};
 const UNITS: &str = "Hidden size per time step.";
 const LAYERS: &str = "Number of stacked recurrent or transformer layers.";
 
-/// The parameters that networks for sequences have.
+/// The hyperparameters of all sequence networks.
 pub(crate) fn parameters() -> Vec<Parameter> {
     let one_of = |values: &[i64]| Domain::of(values.iter().copied().map(Value::Int).collect());
     let (units, layers) = (Accepts::Int { low: 1, high: 4096 }, Accepts::Int { low: 1, high: 64 });
@@ -22,7 +22,7 @@ pub(crate) fn parameters() -> Vec<Parameter> {
     parameters
 }
 
-/// How many steps the examples of a problem have.
+/// The sequence length of a problem, which must be above 1.
 pub(crate) fn steps_of(inputs: &Inputs, family: &'static str) -> Result<usize, UnitError> {
     if inputs.steps > 1 {
         return Ok(inputs.steps as usize);
@@ -31,8 +31,8 @@ pub(crate) fn steps_of(inputs: &Inputs, family: &'static str) -> Result<usize, U
     Err(UnitError::UnfitInputs { family, reason })
 }
 
-/// How many numbers a network makes of an example: so many times the units of a step, and for each head
-/// a number for each pair of steps.
+/// The number of activations per example: in each layer, `times` × units per step, plus one
+/// attention weight per head and pair of steps.
 pub(crate) fn values(config: &Config, problem: &Problem, times: usize, heads: usize) -> usize {
     let count = |name| Settings(config).count(name).unwrap_or_default();
     let steps = problem.inputs.steps.max(1) as usize;

@@ -1,5 +1,5 @@
-//! Small transformers for sequences, the family `transformer`: every step looks at all others, and the
-//! answer comes from the mean of the steps.
+//! Small transformer encoders for sequences, the family `transformer`: full self-attention, then
+//! mean pooling over the steps.
 //!
 //! Source: Vaswani et al., Attention Is All You Need (2017), section 3, the encoder, with
 //! normalisation before each part as in Xiong et al., On Layer Normalization in the Transformer
@@ -22,19 +22,19 @@ use wallaby_data::{Inputs, Problem};
 
 const HEADS: &str = "Number of attention heads; must divide `units`.";
 
-/// How many times as wide as a step the layer in the middle of each block is.
+/// The width of the feed-forward layer, as a multiple of the model width.
 const WIDENING: usize = 4;
 
 /// The architecture of the family `transformer`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Transformer;
 
-/// An encoder with its answer.
+/// A transformer encoder with an MLP head.
 #[derive(Debug, Module)]
 pub struct Encoder {
     inputs: InputLayer,
     entry: Linear,
-    /// What a step is told of its place.
+    /// Learned positional embeddings.
     places: Embedding,
     blocks: Vec<Block>,
     norm: LayerNorm,
@@ -43,7 +43,9 @@ pub struct Encoder {
     dropout: f64,
 }
 
-/// A look at all steps, then a thought about each of them.
+/// A pre-norm encoder block. `look` is the self-attention and `before_look` its layer norm; `wide`
+/// and `narrow` are the feed-forward layers and `before_thought` their layer norm. The field names
+/// are stored in checkpoints.
 #[derive(Debug, Module)]
 pub(crate) struct Block {
     before_look: LayerNorm,
@@ -102,7 +104,7 @@ impl Architecture for Transformer {
         let activation = settings.activation()?;
         let block = |_| Block {
             before_look: norm(),
-            // Its own dropout would draw from a generator that all trainers share.
+            // burn's own dropout would draw from an RNG that all trainers share.
             look: MultiHeadAttentionConfig::new(units, heads).with_dropout(0.0).init(device),
             before_thought: norm(),
             wide: linear(units, WIDENING * units),
@@ -147,7 +149,7 @@ impl Network for Encoder {
 
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
         match shape {
-            // As large as the inputs: the mean over steps cannot tell their order otherwise.
+            // As large as the inputs, or mean pooling would lose the order of the steps.
             [_, _] if path == "places.weight" => Initial::Normal { deviation: 1.0 },
             [inputs, outputs] if path.contains(".look.") => Initial::glorot(*inputs, *outputs),
             _ => self.head.initial_below(path, shape, built),

@@ -1,6 +1,5 @@
-//! Gradient-boosted trees, the family `trees`. An epoch adds some rounds of trees, each fitted to what
-//! those before it leave wrong. They learn best from all rows at once: a study of them has one
-//! partition unless it says otherwise.
+//! Gradient-boosted trees, the family `trees`. An epoch adds some boosting rounds. Trees learn best
+//! from all rows at once, so a study of them has one partition by default.
 //!
 //! Each unit fits a model of the crate `hessboost` to the margins of the units before it.
 
@@ -236,13 +235,13 @@ fn params(unit: &Unit<'_>, segment: usize) -> Result<TrainingParams, UnitError> 
 fn scores(margins: &[f32], problem: &Problem) -> Vec<f32> {
     match (&problem.task, problem.outputs()) {
         (Task::Regression, _) | (_, 3..) => margins.to_vec(),
-        // The model says how much more likely the second class is.
+        // The margin is the log-odds of the second class.
         (_, 2) => margins.iter().flat_map(|margin| [0.0, *margin]).collect(),
         _ => vec![0.0; margins.len()],
     }
 }
 
-/// The model of a state of this family as XGBoost writes it; `None` for any other state.
+/// Exports a checkpoint of this family as XGBoost JSON; `None` for any other checkpoint.
 pub(crate) fn for_xgboost(state: &[u8]) -> Option<Result<Vec<u8>, CheckpointError>> {
     let unwritable = |error: HessboostError| CheckpointError::Unwritable(error.to_string());
     let export = || {

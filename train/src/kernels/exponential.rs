@@ -1,18 +1,18 @@
-//! The exponential function of single precision, out of sums and products alone: compilers work out
-//! several at a time, and every machine has the same result.
+//! A single-precision exponential made of additions and multiplications alone, so that it
+//! vectorises and gives the same result on every machine.
 
 use std::f32::consts::LOG2_E;
 
-/// A number of this size has no digits after the point.
+/// 1.5 × 2²³. Adding it rounds to an integer, since a float of this size has no fraction bits.
 const WHOLE: f32 = 12_582_912.0;
 
-/// The natural logarithm of 2 in two parts, the first of which has few digits.
+/// ln 2, split into a part with few bits and the remainder (Cody-Waite reduction).
 const LN_2: [f32; 2] = [0.693_359_4, -2.121_944_4e-4];
 
-/// The Taylor series of eˣ − 1 − x, over x², from its last term on.
+/// The Taylor coefficients of (eˣ − 1 − x) / x², highest order first.
 const SERIES: [f32; 6] = [1.0 / 5040.0, 1.0 / 720.0, 1.0 / 120.0, 1.0 / 24.0, 1.0 / 6.0, 1.0 / 2.0];
 
-/// eˣ, wrong by less than a millionth of it; 0 where that is below 1e-38, and never above 1e38.
+/// eˣ, with a relative error below 1e-6. It is 0 where that is below 1e-38, and never above 1e38.
 #[inline(always)]
 pub(crate) fn exp(x: f32) -> f32 {
     let least = if x < -87.0 { 0.0 } else { 1.0 };
@@ -22,7 +22,7 @@ pub(crate) fn exp(x: f32) -> f32 {
     let n = moved - WHOLE;
     let r = x - n * LN_2[0] - n * LN_2[1];
     let series = SERIES.iter().fold(0.0, |sum, factor| sum * r + factor);
-    // The last digits of `moved` are n; those of an exponent count from 127.
+    // The low bits of the shifted value are n, and the exponent's bias is 127.
     let power = f32::from_bits(moved.to_bits().wrapping_add(127) << 23);
     (series * r * r + r + 1.0) * power * least
 }

@@ -1,5 +1,5 @@
-//! The layers of a perceptron that learns on the processor. Its slopes are worked out here, without burn's
-//! graph of operations: for small networks, to build that graph takes several times as long as to compute.
+//! Hand-written forward and backward passes of an MLP on the CPU, without burn's autodiff graph.
+//! For small networks, building that graph takes several times as long as the computation.
 
 use crate::families::mlp::Perceptron;
 use crate::kernels::product::{Matrix, multiply};
@@ -10,7 +10,7 @@ use crate::optimization::optimizer::{Changing, Optimizer};
 use crate::{Activation, Mode, UnitError};
 use burn::tensor::TensorData;
 
-/// See the module; it has the parameters of a [`Perceptron`] and answers as that does.
+/// The parameters of a [`Perceptron`] as plain vectors. It computes the same function.
 pub(crate) struct Layers {
     embedding: Option<Embedding>,
     layers: Vec<Layer>,
@@ -27,48 +27,48 @@ struct Layer {
     of_weight: Vec<f32>,
 }
 
-/// The rows of all categories, one after the other.
+/// The embedding table of all categorical columns.
 struct Embedding {
     starts: Vec<i64>,
     dropout: f64,
     width: usize,
     rows: Vec<f32>,
-    /// Zeros between two steps.
+    /// All zeros between steps.
     slopes: Vec<f32>,
 }
 
 const EMBEDDING: &str = "inputs.embedding.weight";
 
-/// A mini-batch on its way through the layers.
+/// What the backward pass needs from the forward pass of a mini-batch.
 pub(crate) struct Passed {
     rows: usize,
-    /// What each layer was given, and the answers.
+    /// The input of each layer, then the network's output.
     values: Vec<Vec<f32>>,
-    /// By which the answers of each layer but the last depend on what the activation was given.
+    /// The derivative of each hidden layer's activation, including its dropout mask.
     slopes: Vec<Vec<f32>>,
     embedded: Embedded,
 }
 
-/// The categories of a mini-batch.
+/// The embedding lookups of a mini-batch.
 #[derive(Default)]
 struct Embedded {
-    /// Where each of them is in the table.
+    /// The table row of each category.
     rows: Vec<usize>,
-    /// What dropout has multiplied their numbers by.
+    /// The dropout mask of the embedded values.
     factors: Option<Vec<f32>>,
-    /// How many other inputs an example has before them.
+    /// The number of numeric inputs before the embedded ones.
     before: usize,
 }
 
 impl Passed {
-    /// Row after row.
+    /// The network's output, row-major.
     pub(crate) fn answers(&self) -> &[f32] {
         self.values.last().map_or(&[], Vec::as_slice)
     }
 }
 
 impl Layers {
-    /// Those of a network.
+    /// Copies the parameters of a network.
     ///
     /// # Errors
     /// Its weights cannot be read.
@@ -110,7 +110,7 @@ impl Layers {
         weights
     }
 
-    /// What the layers make of examples.
+    /// The forward pass.
     pub(crate) fn pass(&self, examples: Gathered, mode: &mut Mode) -> Passed {
         let Gathered { rows, numbers, categories, pixels } = examples;
         let (mut embedded, mut of_categories) = (Embedded::default(), Vec::new());
@@ -138,7 +138,8 @@ impl Layers {
         Passed { rows, values, slopes, embedded }
     }
 
-    /// One step of the optimizer, from the slopes of the mean loss by each answer.
+    /// Backpropagates the gradient of the mean loss with respect to the outputs, and takes one
+    /// optimizer step.
     pub(crate) fn learn(
         &mut self,
         passed: Passed,
@@ -194,7 +195,7 @@ impl Layers {
 }
 
 impl Embedding {
-    /// The numbers of these categories, one after the other.
+    /// The embeddings of these categories, concatenated.
     fn pass(&self, categories: &[i32], mode: &mut Mode) -> (Vec<f32>, Embedded) {
         let starts = self.starts.iter().cycle();
         let at = |(category, start): (&i32, &i64)| (i64::from(*category) + start) as usize;
@@ -232,7 +233,7 @@ impl Embedding {
     }
 }
 
-/// Parts of examples as one row for each example.
+/// Concatenates row-major matrices column-wise.
 fn side_by_side<const N: usize>(parts: [Vec<f32>; N], rows: usize) -> Vec<f32> {
     let mut parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     if parts.len() == 1 {

@@ -34,7 +34,7 @@ impl<const D: usize> From<Tensor<D>> for Operand {
     }
 }
 
-/// What a backward pass is given. All slices are row-major.
+/// The inputs of a backward pass. All slices are row-major.
 pub(crate) struct Pass<'a, const N: usize> {
     pub(crate) inputs: [&'a [f32]; N],
     pub(crate) output: &'a [f32],

@@ -1,27 +1,27 @@
-//! Products of matrices that lie in plain memory. The only place that calls the library which computes them.
+//! Matrix multiplication over slices. The only place that calls the GEMM library.
 
-/// A part of a slice as a matrix.
+/// A strided matrix view of a slice.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Matrix<'a> {
     numbers: &'a [f32],
     rows: usize,
     columns: usize,
-    /// How far rows, and the numbers of a row, lie from each other.
+    /// The row stride and the column stride.
     steps: [usize; 2],
 }
 
 impl<'a> Matrix<'a> {
-    /// Rows of so many numbers, one after the other.
+    /// A contiguous row-major matrix.
     pub(crate) fn new(numbers: &'a [f32], columns: usize) -> Self {
         Self { numbers, rows: numbers.len() / columns, columns, steps: [columns, 1] }
     }
 
-    /// So many rows of so many numbers, each of which begins `step` numbers after the one before.
+    /// A row-major matrix with a row stride of `step`.
     pub(crate) fn part(numbers: &'a [f32], rows: usize, columns: usize, step: usize) -> Self {
         Self { numbers, rows, columns, steps: [step, 1] }
     }
 
-    /// With rows for columns.
+    /// The transpose, without a copy.
     pub(crate) fn turned(self) -> Self {
         let Self { numbers, rows, columns, steps: [row, column] } = self;
         Self { numbers, rows: columns, columns: rows, steps: [column, row] }
@@ -37,7 +37,7 @@ impl<'a> Matrix<'a> {
         copy
     }
 
-    /// How many numbers it spans.
+    /// The number of elements from its first to its last.
     fn span(&self) -> usize {
         span(self.rows, self.columns, self.steps)
     }
@@ -47,11 +47,11 @@ fn span(rows: usize, columns: usize, [row, column]: [usize; 2]) -> usize {
     if rows == 0 || columns == 0 { 0 } else { (rows - 1) * row + (columns - 1) * column + 1 }
 }
 
-/// Writes the product to `to`, where each row begins `step` numbers after the one before. If `adds`, adds
-/// it to what is there.
+/// Writes `left × right` to `to`, whose row stride is `step`. If `adds` is set, the product is
+/// accumulated instead.
 ///
 /// # Panics
-/// The matrices have no product, or there is no room for it.
+/// The shapes do not match, or `to` is too small.
 pub(crate) fn multiply(
     left: Matrix<'_>,
     right: Matrix<'_>,

@@ -27,7 +27,7 @@ pub enum Activation {
 /// Slope of [`Activation::LeakyRelu`] below zero.
 const LEAK: f64 = 0.01;
 
-/// The density of the normal distribution at its middle, 1 / √(2π).
+/// The standard normal density at 0, 1 / √(2π).
 const DENSITY: f32 = 0.398_942_3;
 
 impl Activation {
@@ -48,8 +48,8 @@ impl Activation {
         }
     }
 
-    /// Replaces values by its answers; gives its slopes at what they were. With mathematics that is the same
-    /// on every machine.
+    /// Applies the activation in place, and returns its derivative at each input. The results are
+    /// the same on every machine.
     pub(crate) fn learn(self, values: &mut [f32]) -> Vec<f32> {
         fn each(values: &mut [f32], both: impl Fn(f32) -> (f32, f32)) -> Vec<f32> {
             let answer = |value: &mut f32| {
@@ -87,7 +87,7 @@ impl Activation {
         }
     }
 
-    /// Whether it flattens out on both sides, which asks for other initial weights.
+    /// Whether it saturates on both sides, which calls for different initial weights.
     pub fn saturates(self) -> bool {
         matches!(self, Self::Tanh | Self::Sigmoid)
     }

@@ -1,5 +1,5 @@
-//! Examples on their way from a partition to a network: a mini-batch as tensors, one for each kind
-//! of input. Trusts that the partition was checked, except for its categories.
+//! Gathers a mini-batch from a partition into tensors, one for each input type. Assumes that the
+//! partition was checked, except for its categories.
 
 use crate::UnitError;
 use crate::units::partition_check::check_categories;
@@ -8,7 +8,7 @@ use burn::tensor::{Device, Int, Tensor, TensorData};
 use pulp::{Arch, NullaryFnOnce};
 use wallaby_data::{Image, Inputs, PartitionRows};
 
-/// Some examples as plain numbers, one after the other. What the problem does not have is empty.
+/// A mini-batch in host memory, row-major. Input types that the problem lacks are empty.
 pub(crate) struct Gathered {
     pub(crate) rows: usize,
     pub(crate) numbers: Vec<f32>,
@@ -17,10 +17,10 @@ pub(crate) struct Gathered {
 }
 
 impl Gathered {
-    /// These examples of a partition.
+    /// Gathers these examples of a partition.
     ///
     /// # Errors
-    /// The rows are gone, or have a category that the inputs do not have.
+    /// The rows cannot be read, or have an out-of-range category.
     pub(crate) fn of(
         partition: &dyn PartitionRows,
         inputs: &Inputs,
@@ -46,25 +46,25 @@ impl Gathered {
     }
 }
 
-/// Some examples, with a tensor for each kind of input that the problem has. The steps of an
-/// example stand side by side, the first one first.
+/// A mini-batch, with a tensor for each input type that the problem has. The steps of an example
+/// are concatenated in order.
 ///
-/// [`crate::InputLayer`] makes one table of numbers of it, whatever it holds.
+/// [`crate::InputLayer`] turns any batch into one matrix.
 #[derive(Debug, Clone)]
 pub struct Batch {
     /// `[rows, steps × numbers]`.
     pub numbers: Option<Tensor<2>>,
     /// `[rows, steps × categories]`, each counted from 0 in its own column.
     pub categories: Option<Tensor<2, Int>>,
-    /// `[rows, steps × channels, height, width]`, with mean 0 and deviation 1 over all images.
+    /// `[rows, steps × channels, height, width]`, standardised over all images.
     pub image: Option<Tensor<4>>,
 }
 
 impl Batch {
-    /// These examples of a partition.
+    /// Gathers these examples of a partition onto `device`.
     ///
     /// # Errors
-    /// The rows are gone, or have a category that the inputs do not have.
+    /// The rows cannot be read, or have an out-of-range category.
     pub(crate) fn gather(
         partition: &dyn PartitionRows,
         inputs: &Inputs,
@@ -91,7 +91,7 @@ impl Batch {
         Ok(Self { numbers, categories, image })
     }
 
-    /// All examples of several batches of one problem, one after the other.
+    /// Concatenates batches of one problem.
     pub(crate) fn join(batches: Vec<Self>) -> Self {
         fn all<const D: usize, K: Basic>(parts: Vec<Tensor<D, K>>) -> Option<Tensor<D, K>> {
             (!parts.is_empty()).then(|| Tensor::cat(parts, 0))
@@ -105,7 +105,7 @@ impl Batch {
         Self { numbers: all(numbers), categories: all(categories), image: all(images) }
     }
 
-    /// These of its examples, taken where it lies.
+    /// Selects these examples, on the batch's device.
     pub(crate) fn select(&self, examples: &[usize]) -> Self {
         fn some<const D: usize, K: Basic>(
             all: &Option<Tensor<D, K>>,
@@ -123,7 +123,7 @@ impl Batch {
         }
     }
 
-    /// Step number `at` of each example of so many steps.
+    /// Step `at` of each example, where examples have `steps` steps.
     pub fn step(&self, at: usize, steps: usize) -> Self {
         Self {
             numbers: self.numbers.as_ref().map(|all| part(all, at, steps)),
@@ -132,7 +132,7 @@ impl Batch {
         }
     }
 
-    /// The same with each of the steps as an example of its own, those of the first example first.
+    /// Reshapes the batch so that each step is its own row, example by example.
     pub fn unfolded(self, steps: usize) -> Self {
         let each = |[rows, width]: [usize; 2]| [rows * steps, width / steps];
         let numbers = self.numbers.map(|all| {
@@ -151,14 +151,14 @@ impl Batch {
     }
 }
 
-/// Part `at` of several equal ones that stand side by side.
+/// Slice `at` of `parts` equal slices along the second axis.
 fn part<const D: usize, K: Basic>(all: &Tensor<D, K>, at: usize, parts: usize) -> Tensor<D, K> {
     let length = all.dims()[1] / parts;
     all.clone().narrow(1, at * length, length)
 }
 
-/// Adds the images of an example as numbers, channel after channel. They are scaled on the way,
-/// which is faster than to copy numbers that are four times as large.
+/// Appends the images of an example as standardised, channels-first floats. Scaling on the fly is
+/// faster than copying floats, which are four times as large.
 fn add_images(pixels: &[u8], image: Image, gathered: &mut Vec<f32>) {
     let channels = image.size.channels as usize;
     let scale = 1.0 / image.deviation;
@@ -176,7 +176,7 @@ fn add_images(pixels: &[u8], image: Image, gathered: &mut Vec<f32>) {
     }
 }
 
-/// Makes numbers of bytes, as many at a time as the processor can.
+/// Standardises bytes into floats with SIMD.
 struct Scaling<'a> {
     pixels: &'a [u8],
     mean: f32,

@@ -1,31 +1,31 @@
-//! First values of parameters, drawn from the trial's seed and the parameter's path.
-//! Replaces burn's initializers, which share one generator between all trainers of a process.
+//! Weight initialisation, seeded by the trial's seed and the parameter's path. Replaces burn's
+//! initializers, which share one RNG between all trainers of a process.
 
 use burn::tensor::TensorData;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use wallaby_core::seed::Seed;
 
-/// How a parameter starts.
+/// How a parameter is initialised.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Initial {
-    /// With the value that the module was built with.
+    /// Keep the value that the module was built with.
     Keep,
-    /// With this number everywhere.
+    /// Fill with this value.
     Constant(f32),
-    /// With uniform draws from −bound to bound.
+    /// Draw uniformly from −bound to bound.
     Uniform {
         /// The largest magnitude.
         bound: f32,
     },
-    /// With draws from a normal distribution around 0.
+    /// Draw from a normal distribution with mean 0.
     Normal {
         /// Its standard deviation.
         deviation: f32,
     },
 }
 
-/// Small beside standardised numbers: a class that was never seen says next to nothing.
+/// Small relative to standardised inputs, so that an unseen category has almost no effect.
 const EMBEDDING_DEVIATION: f32 = 0.1;
 
 /// Names of parameters that burn's layers initialize to a constant.
@@ -54,10 +54,10 @@ impl Initial {
         Self::Uniform { bound: (1.0 / inputs.max(1) as f64).sqrt() as f32 }
     }
 
-    /// The rule for networks that state none: parameters that the module was `built` with and
-    /// the constants of normalisation layers stay; vectors start at zero; the table of a field
-    /// `embedding` starts with small normal draws; other matrices `[inputs, outputs]` and
-    /// convolution kernels `[outputs, inputs, …]` start by [`Initial::he`].
+    /// The default rule. Parameters that the module was `built` with and the constants of
+    /// normalisation layers are kept; vectors start at zero; the table of a field `embedding` gets
+    /// small normal draws; other matrices `[inputs, outputs]` and convolution kernels
+    /// `[outputs, inputs, …]` use [`Initial::he`].
     pub fn usual(path: &str, shape: &[usize], built: bool) -> Self {
         Self::by_shape(path, shape, built, Self::he)
     }
@@ -80,7 +80,7 @@ impl Initial {
         }
     }
 
-    /// The values, or `None` to keep what is there.
+    /// The initial values, or `None` to keep the existing ones.
     pub(crate) fn draw(self, trial_seed: Seed, path: &str, shape: &[usize]) -> Option<TensorData> {
         let count = shape.iter().product();
         let mut generator = ChaCha8Rng::from_seed(trial_seed.child("weights").child(path).0);
@@ -103,7 +103,7 @@ fn is_embedding(path: &str) -> bool {
     path.strip_suffix("embedding.weight").is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-/// A normal deviate of variance one, by `libm`: the same bits on every machine.
+/// A standard normal draw. It uses `libm`, so the bits are the same on every machine.
 ///
 /// Source: Box and Muller, A Note on the Generation of Random Normal Deviates (1958).
 fn normal(generator: &mut ChaCha8Rng) -> f32 {

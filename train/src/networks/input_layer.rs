@@ -1,5 +1,5 @@
-//! The first layer of a network that takes any data: all inputs of an example side by side, as one
-//! row of numbers.
+//! The first layer of a network that takes any data: concatenates all inputs of an example into one
+//! vector.
 
 use crate::{Batch, Mode};
 use burn::module::Module;
@@ -7,16 +7,16 @@ use burn::nn::{Embedding, EmbeddingConfig};
 use burn::tensor::{Device, Int, Tensor};
 use wallaby_data::Inputs;
 
-/// Numbers as they are, categories through an embedding, and the pixels of images. One table serves
-/// all columns of categories, each with rows of its own. Over numbers alone it has no weights and
-/// changes nothing.
+/// Concatenates the numeric features, the embeddings of the categories, and the pixels. All
+/// categorical columns share one table, each with its own rows. With only numeric features it is
+/// the identity and has no weights.
 ///
 /// Source of the embedding: Guo and Berkhahn, Entity Embeddings of Categorical Variables (2016),
 /// section 3.
 #[derive(Debug, Module)]
 pub struct InputLayer {
     embedding: Option<Embedding>,
-    /// Where the rows of each column begin in the table, for each step.
+    /// The offset of each column's rows in the table, repeated for each step.
     #[module(skip)]
     pub(crate) starts: Vec<i64>,
     #[module(skip)]
@@ -26,7 +26,7 @@ pub struct InputLayer {
 }
 
 impl InputLayer {
-    /// A layer for the inputs of a problem; each category becomes `embedding` numbers, at least 1.
+    /// A layer for the inputs of a problem. `embedding` is the embedding dimension, at least 1.
     pub fn new(inputs: &Inputs, embedding: usize, device: &Device) -> Self {
         let (step, steps) = (inputs.width(), inputs.steps.max(1) as usize);
         let mut classes = 0;
@@ -44,12 +44,12 @@ impl InputLayer {
         }
     }
 
-    /// The same with dropout of what categories became, a share in [0, 1).
+    /// Sets the dropout rate of the embeddings, in [0, 1).
     pub fn with_dropout(self, dropout: f64) -> Self {
         Self { dropout, ..self }
     }
 
-    /// How many numbers it makes of an example.
+    /// The output width.
     pub fn width(&self) -> usize {
         self.width
     }

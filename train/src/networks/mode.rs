@@ -6,7 +6,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use wallaby_core::seed::Seed;
 
-/// Training, with a generator of its own, or evaluation, which draws nothing.
+/// Training, with its own RNG, or evaluation, which is deterministic.
 #[derive(Debug, Clone)]
 pub struct Mode(Option<ChaCha8Rng>);
 
@@ -26,7 +26,7 @@ impl Mode {
         self.0.is_some()
     }
 
-    /// While training, a random whole number below `end`, which is at least 1.
+    /// While training, a random integer below `end`, which must be at least 1.
     pub fn below(&mut self, end: u32) -> Option<u32> {
         let number = u64::from(self.0.as_mut()?.next_u32());
         Some(((number * u64::from(end)) >> 32) as u32)
@@ -48,7 +48,8 @@ impl Mode {
         }
     }
 
-    /// What [`Mode::dropout`] multiplies so many elements by; `None` if that changes nothing.
+    /// The mask that [`Mode::dropout`] multiplies `count` elements by; `None` if dropout is
+    /// inactive.
     pub(crate) fn factors(&mut self, count: usize, probability: f64) -> Option<Vec<f32>> {
         let generator = self.0.as_mut().filter(|_| probability > 0.0)?;
         let threshold = (probability * 2f64.powi(32)) as u32;

@@ -9,24 +9,24 @@ use wallaby_core::parameter::Parameter;
 use wallaby_core::value::Config;
 use wallaby_data::Problem;
 
-/// A burn module from examples to answers.
+/// A burn module that maps a batch to predictions.
 pub trait Network: Module {
-    /// The answer is `[rows, outputs]`: one unnormalised score (logit) for each class, or one value.
-    /// Randomness comes from `mode` alone. Networks that want a table of numbers, whatever the data
-    /// holds, begin with a [`crate::InputLayer`].
+    /// Returns `[rows, outputs]`: one logit for each class, or one value. All randomness must come
+    /// from `mode`. A network that wants one input matrix, whatever the data, starts with a
+    /// [`crate::InputLayer`].
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2>;
 
-    /// The network as a perceptron, if it is nothing else: on the processor those learn faster, small ones
-    /// several times as fast.
+    /// The network as an MLP, if it is exactly that. MLPs have a faster training path on the CPU,
+    /// several times as fast for small ones.
     fn as_perceptron(&self) -> Option<&Perceptron> {
         None
     }
 
-    /// The first value of the parameter at `path` (field names joined by dots) of shape `shape`.
-    /// `built` tells whether the module was built with a value rather than a lazy initializer.
+    /// The initialiser of the parameter at `path` (field names joined by dots) with shape `shape`.
+    /// `built` is whether the module was built with a value rather than a lazy initializer.
     ///
-    /// burn's own initializers draw from a generator shared by the process; this is what replaces
-    /// them. See [`Initial::usual`] for the default rule.
+    /// This replaces burn's own initializers, which draw from an RNG shared by the process. See
+    /// [`Initial::usual`] for the default rule.
     fn initial(&self, path: &str, shape: &[usize], built: bool) -> Initial {
         Initial::usual(path, shape, built)
     }
@@ -34,34 +34,34 @@ pub trait Network: Module {
 
 /// A family of networks: how to build one from a configuration.
 pub trait Architecture: Send + Sync {
-    /// What it builds.
     type Network: Network;
 
     /// The name in `[model] family = "…"`.
     fn name(&self) -> &'static str;
 
-    /// What it is and what it is for, in a few words: `wallaby models` shows them.
+    /// A one-line description, shown by `wallaby models`.
     fn about(&self) -> &'static str {
         ""
     }
 
-    /// Its own parameters; [`crate::Neural`] adds those of training (optimizer, batch size …).
+    /// Its own hyperparameters; [`crate::Neural`] adds those of training (optimizer, batch size …).
     fn parameters(&self) -> Vec<Parameter>;
 
-    /// How many numbers it makes of an example beside the answers of its linear layers: for networks that
-    /// use a layer for each step, compare steps, or make images smaller. Memory and the size of batches
-    /// follow from it. If it does not say, each convolution counts with an answer for each pixel.
+    /// The number of activations per example besides the outputs of its linear layers. Override it
+    /// for networks that apply a layer at each step, use attention, or downsample images. The
+    /// memory estimate and inference batch size follow from it. By default, each convolution counts
+    /// with an output for every pixel.
     fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
         let _ = (config, problem);
         None
     }
 
-    /// A network for this configuration and problem on that device. Values are accepted by
-    /// [`Architecture::parameters`]; weights are overwritten afterwards.
+    /// Builds a network for this configuration and problem on `device`. The values were checked
+    /// against [`Architecture::parameters`], and the weights are overwritten afterwards.
     ///
     /// # Errors
-    /// [`UnitError::UnfitInputs`] if it has no use for some of the inputs; or the combination of
-    /// values makes no network.
+    /// [`UnitError::UnfitInputs`] if it does not support the inputs, or another error if the
+    /// combination of values is invalid.
     fn build(
         &self,
         config: &Config,

@@ -1,4 +1,4 @@
-//! Makes a family of an architecture: the training and validation that all networks share.
+//! Turns an architecture into a family: the training and validation that all networks share.
 
 use crate::family::{Family, Metrics, Trained, Unit};
 use crate::networks::weights;
@@ -30,7 +30,7 @@ impl<A: Architecture> Family for Neural<A> {
 
     fn parameters(&self) -> Vec<Parameter> {
         let mut parameters = self.0.parameters();
-        // An architecture may know better what is worth a try.
+        // An architecture's own declaration overrides the shared one, e.g. its search range.
         let usual = Recipe::parameters();
         let is_new = |it: &Parameter| parameters.iter().all(|known| known.name != it.name);
         let others: Vec<Parameter> = usual.into_iter().filter(is_new).collect();

@@ -1,4 +1,4 @@
-//! Walks a network by field path: which parameters it has, their values out, values in.
+//! Visits a network by field path, to list, read and load its parameters.
 //! Paths are field names joined by dots (`layers.0.weight`); burn's random parameter ids appear
 //! nowhere.
 
@@ -13,7 +13,7 @@ pub(crate) type Tensors = BTreeMap<String, TensorData>;
 /// Shapes of parameters by path.
 pub(crate) type Shapes = BTreeMap<String, Vec<usize>>;
 
-/// Where a walk stands.
+/// The current field path of a visitor.
 #[derive(Debug, Default)]
 pub(crate) struct Path(Vec<String>);
 
@@ -28,13 +28,13 @@ impl Path {
         self.0.pop();
     }
 
-    /// The path of the parameter at hand.
+    /// The path of the current parameter.
     pub(crate) fn join(&self) -> String {
         self.0.join(".")
     }
 }
 
-/// A parameter before it has a value of ours.
+/// The shape of a parameter, known without initialising it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Slot {
     /// Its shape as stored.
@@ -50,7 +50,7 @@ pub(crate) fn slots(network: &impl Module) -> BTreeMap<String, Slot> {
     walk.found
 }
 
-/// The parameters that a gradient changes.
+/// The shapes of the trainable parameters.
 pub(crate) fn trainable(network: &impl Module) -> Shapes {
     let mut walk = Trainable::default();
     network.visit(&mut walk);

@@ -1,19 +1,19 @@
-//! Training losses on host memory, with their slopes: what a network should have answered.
-//! In double precision where it sums, and with mathematics that is the same on every machine.
+//! Training losses and their gradients, in host memory. Sums are in double precision, and the
+//! results are the same on every machine.
 
 use crate::kernels::exponential::exp;
 use wallaby_data::{Target, Task};
 
-/// What counts as a loss.
+/// The loss function and its options.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Criterion {
-    /// How much a row of each class counts; all alike if it is empty.
+    /// The weight of each class; empty for equal weights.
     pub(crate) weights: Vec<f32>,
-    /// The share of a row's class that all classes get alike.
+    /// Label smoothing: the probability mass that is spread evenly over all classes.
     ///
     /// Source: Szegedy et al., Rethinking the Inception Architecture (CVPR 2016), section 7.
     pub(crate) smoothing: f32,
-    /// Errors above it count by their size, not by its square; 0 for none.
+    /// The Huber threshold, above which the loss grows linearly; 0 for plain squared error.
     ///
     /// Source: Huber, Robust Estimation of a Location Parameter (1964), times two.
     pub(crate) huber: f64,
@@ -24,12 +24,13 @@ pub(crate) struct Criterion {
 pub(crate) struct Loss {
     /// Sum over the rows.
     pub(crate) total: f64,
-    /// The derivative of the *mean* loss by each output, rows × width.
+    /// The gradient of the *mean* loss with respect to the outputs, rows × width.
     pub(crate) slope: Vec<f32>,
 }
 
 impl Criterion {
-    /// Weights with which all classes of a partition together count as much.
+    /// Sets class weights inverse to class frequency, so that each class of the partition has the
+    /// same total weight.
     pub(crate) fn balance(&mut self, target: &Target, width: usize) {
         let Target::Classes(classes) = target else { return };
         let mut counts = vec![0u32; width];
@@ -68,7 +69,7 @@ impl Criterion {
         let mut total = 0.0;
         for (row, class) in slope.chunks_exact_mut(width).zip(classes) {
             let score = f64::from(row[class]);
-            // What all classes get alike.
+            // The mean logit, for the uniform part of the smoothed target.
             let alike = match self.smoothing > 0.0 {
                 true => row.iter().map(|score| f64::from(*score)).sum::<f64>() / width as f64,
                 false => 0.0,
@@ -98,7 +99,7 @@ impl Criterion {
     }
 }
 
-/// Turns what a model says of rows into answers: of classes probabilities.
+/// Turns model outputs into predictions: for classification, logits into probabilities.
 pub(crate) fn to_answers(outputs: &mut [f32], task: &Task) {
     if let Task::Classification { labels } = task {
         for scores in outputs.chunks_exact_mut(labels.len()) {
@@ -107,7 +108,7 @@ pub(crate) fn to_answers(outputs: &mut [f32], task: &Task) {
     }
 }
 
-/// Turns scores into probabilities in place; gives the logarithm of the sum of their exponentials.
+/// Turns logits into probabilities in place, and returns their log-sum-exp.
 pub(crate) fn softmax(scores: &mut [f32]) -> f64 {
     let largest = scores.iter().copied().fold(f32::NEG_INFINITY, f32::max);
     scores.iter_mut().for_each(|score| *score = exp(*score - largest));
@@ -126,7 +127,8 @@ mod tests {
         Criterion::default().loss(outputs, width, target, rows)
     }
 
-    /// Compares the slope with a difference quotient of the mean loss.
+    /// The largest difference between the gradient and a central finite difference of the mean
+    /// loss.
     fn slope_error(criterion: &Criterion, outputs: &[f32], width: usize, target: &Target) -> f64 {
         let rows: Vec<usize> = (0..target.len()).collect();
         let loss = |outputs: &[f32]| criterion.loss(outputs, width, target, &rows);

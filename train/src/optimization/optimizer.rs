@@ -1,6 +1,6 @@
-//! The optimizer of one trial: its rule, its step count and its moments by parameter path.
-//! On the processor it works parameter by parameter in one pass, outside burn's optimizers: that is
-//! faster and makes the state's bytes a function of the unit alone. For cards see [`Moments`].
+//! The optimizer of one trial: its update rule, its step count and its moments by parameter path.
+//! On the CPU it updates each parameter in one pass, outside burn's optimizers. That is faster, and
+//! makes the checkpoint's bytes a function of the unit alone. For GPUs see [`Moments`].
 
 use crate::UnitError;
 use crate::checkpoint::{Checkpoint, CheckpointError, Section};
@@ -12,7 +12,7 @@ use burn::module::{Module, ModuleMapper, ModuleVisitor, Param};
 use burn::tensor::{Device, Gradients, Tensor, TensorData};
 use std::borrow::Cow;
 
-/// What an optimizer remembers of each trainable parameter.
+/// The optimizer's state for each trainable parameter.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Kept {
     /// First moments (velocities of sgd).
@@ -23,21 +23,21 @@ pub(crate) struct Kept {
     pub(crate) averages: Tensors,
 }
 
-/// See the module.
+/// An update rule with its state, gradient clipping and weight averaging.
 #[derive(Debug, Clone)]
 pub(crate) struct Optimizer {
     rule: Rule,
     /// Steps taken since the trial began.
     pub(crate) steps: u64,
     kept: Kept,
-    /// The same, if a card has it.
+    /// Replaces `kept` while training on a GPU.
     on_card: Option<Moments>,
     average: Option<f64>,
     clip: Option<f64>,
 }
 
 impl Optimizer {
-    /// At the start of a trial over these parameters.
+    /// A fresh optimizer for these parameters.
     pub(crate) fn new(recipe: &Recipe, trainable: &Shapes) -> Self {
         let zeros = |are_there: bool| {
             let some = trainable.iter().filter(|_| are_there);
@@ -57,7 +57,7 @@ impl Optimizer {
         }
     }
 
-    /// As a checkpoint left it.
+    /// Restores the optimizer from a checkpoint.
     ///
     /// # Errors
     /// The moments are not those of this rule over these parameters.
@@ -85,7 +85,7 @@ impl Optimizer {
         })
     }
 
-    /// The same on a card, where `network` is.
+    /// Moves the state to the GPU that `network` is on.
     pub(crate) fn bring_to(
         mut self,
         card: &Device,
@@ -97,7 +97,7 @@ impl Optimizer {
         Ok(self)
     }
 
-    /// What it remembers.
+    /// The state in host memory.
     pub(crate) fn kept(&self) -> Result<Cow<'_, Kept>, UnitError> {
         Ok(match &self.on_card {
             Some(moments) => Cow::Owned(moments.fetch()?),
@@ -105,10 +105,10 @@ impl Optimizer {
         })
     }
 
-    /// One step of all parameters that have a gradient, with a share of the learning rate.
+    /// One step of all parameters that have a gradient. The learning rate is multiplied by `share`.
     ///
     /// # Errors
-    /// The device did not hand over a parameter or a gradient.
+    /// A parameter or gradient could not be read from the device.
     pub(crate) fn step<M: Module>(
         &mut self,
         network: M,
@@ -129,7 +129,7 @@ impl Optimizer {
         walk.failure.map_or(Ok(network), Err)
     }
 
-    /// The same for parameters that are plain numbers.
+    /// As [`Optimizer::step`], for parameters that are plain slices.
     pub(crate) fn change(
         &mut self,
         mut parameters: Vec<Changing<'_>>,
@@ -144,7 +144,7 @@ impl Optimizer {
 
     fn next_step(&mut self, share: f64) -> Manner {
         self.steps = self.steps.saturating_add(1);
-        // At first there is little to average.
+        // The decay of the moving average warms up, since there is little to average at first.
         let steps = self.steps as f64;
         let kept = self.average.map(|average| average.min((1.0 + steps) / (10.0 + steps)) as f32);
         Manner { step: self.rule.at(self.steps, share), clip: self.clip, kept }
@@ -155,7 +155,7 @@ fn zeros(shape: &[usize]) -> TensorData {
     TensorData::zeros::<f32, _>(shape.to_vec())
 }
 
-/// A parameter as plain numbers, on the way to its next value.
+/// A parameter and its gradient as slices, to be updated in place.
 pub(crate) struct Changing<'a> {
     pub(crate) path: &'a str,
     pub(crate) weight: &'a mut [f32],
@@ -186,7 +186,7 @@ impl Kept {
     }
 }
 
-/// The numbers of one moment; none for a rule without it.
+/// The values of one moment; empty if the rule has none.
 fn moment<'a>(moments: &'a mut Tensors, path: &str) -> Result<&'a mut [f32], UnitError> {
     match moments.get_mut(path) {
         Some(data) => data.as_mut_slice().map_err(UnitError::device),
@@ -194,7 +194,7 @@ fn moment<'a>(moments: &'a mut Tensors, path: &str) -> Result<&'a mut [f32], Uni
     }
 }
 
-/// What brings gradients, the squares of which have this sum, to a length of at most `clip`.
+/// The factor that clips gradients with this squared norm to a norm of at most `clip`.
 ///
 /// Source: Pascanu et al., On the Difficulty of Training Recurrent Neural Networks (ICML 2013),
 /// algorithm 1.
@@ -207,7 +207,7 @@ fn square(gradient: &[f32]) -> f64 {
     gradient.iter().map(|it| f64::from(*it) * f64::from(*it)).sum()
 }
 
-/// The sum of the squares of all gradients.
+/// The squared global norm of the gradients.
 fn squares(network: &impl Module, gradients: &Gradients) -> Result<f64, UnitError> {
     struct Squares<'a>(&'a Gradients, Result<f64, UnitError>);
     impl ModuleVisitor for Squares<'_> {
@@ -228,15 +228,15 @@ struct Walk<'a> {
     path: Path,
     gradients: Gradients,
     manner: Manner,
-    /// What gradients are multiplied by.
+    /// The clipping factor.
     factor: f32,
     remembered: &'a mut Kept,
     failure: Option<UnitError>,
 }
 
 impl Walk<'_> {
-    /// The updated parameter; both arguments are moved to host memory, which copies nothing on
-    /// the processor.
+    /// The updated parameter. Both arguments are moved to host memory, which copies nothing on the
+    /// CPU.
     fn update<const D: usize>(
         &mut self,
         weight: Tensor<D>,
@@ -268,7 +268,7 @@ impl ModuleMapper for Walk<'_> {
         let (device, shape) = (param.device(), param.shape());
         let gradient = match param.grad_remove(&mut self.gradients) {
             Some(gradient) => gradient,
-            // What had no part in the loss has no slope.
+            // A parameter that did not affect the loss has no gradient.
             None if param.is_require_grad() => Tensor::zeros(shape.clone(), &device),
             None => return param,
         };

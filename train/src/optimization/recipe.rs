@@ -1,5 +1,4 @@
-//! How any network is trained: the parameters that all neural families share.
-//! Knows no network.
+//! The training recipe: the hyperparameters that all neural families share. Knows no network.
 
 use crate::UnitError;
 use crate::optimization::loss::Criterion;
@@ -10,8 +9,8 @@ use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::space::{Domain, Scale};
 use wallaby_core::value::{Config, Value};
 
-/// The parameter that says over how many epochs the learning rate changes. Unless somebody sets it, it is
-/// the number of epochs of a whole trial.
+/// The parameter for the length of the learning-rate schedule. It defaults to the number of epochs
+/// of a whole trial.
 pub const SCHEDULE_EPOCHS: &str = "schedule_epochs";
 
 /// How one trial is trained.
@@ -19,24 +18,22 @@ pub const SCHEDULE_EPOCHS: &str = "schedule_epochs";
 pub(crate) struct Recipe {
     /// The optimizer with its settings.
     pub(crate) rule: Rule,
-    /// How its learning rate changes.
     pub(crate) schedule: Schedule,
     /// Rows of a mini-batch; the last one of a pass may be smaller.
     pub(crate) batch_rows: usize,
-    /// What counts as a loss.
     pub(crate) criterion: Criterion,
-    /// Whether all classes count alike, however many rows they have.
+    /// Whether class weights are inverse to class frequency.
     pub(crate) balances: bool,
-    /// Longer gradients are shortened to this length.
+    /// The maximum gradient norm.
     pub(crate) clip: Option<f64>,
-    /// Decay of the moving average of the weights, if that is what answers.
+    /// The decay of the weights' moving average, which then makes the predictions.
     pub(crate) average: Option<f64>,
 }
 
 impl Recipe {
-    /// The parameters it is read from. Few are searched by default: each one more costs trials, and
-    /// the learning rate matters most (Goodfellow et al., Deep Learning, 2016, section 11.4.1).
-    /// Decay of weights is not, as dropout does its work.
+    /// The hyperparameters that it is read from. Few are searched by default: each one costs
+    /// trials, and the learning rate matters most (Goodfellow et al., Deep Learning, 2016, section
+    /// 11.4.1). Weight decay is not searched, since dropout already regularises.
     pub(crate) fn parameters() -> Vec<Parameter> {
         let rates = Domain::Float { low: 1e-4, high: 3e-2, scale: Scale::Log, points: Some(6) };
         let sizes = Domain::of([16, 32, 64, 128].map(Value::Int).into());
@@ -135,14 +132,14 @@ const LABEL_SMOOTHING: &str =
 const HUBER: &str = "Huber loss threshold for regression, in standard deviations of the target; 0 uses squared \
      error.";
 
-/// The end of what single precision holds in full, rounded to one digit: what is smaller loses
-/// digits, and then vanishes.
+/// About the smallest normal `f32`, rounded up to a power of ten. Smaller values lose precision,
+/// then underflow.
 const SINGLE_MIN: f64 = 1e-37;
 
-/// Single precision holds no power of ten above it.
+/// The largest power of ten that an `f32` holds.
 const SINGLE_MAX: f64 = 1e38;
 
-/// Anything smaller may vanish in single precision and leave zero over zero.
+/// A smaller epsilon may underflow in single precision and leave 0 / 0.
 const EPSILON_MIN: f64 = 1e-30;
 
 /// Below one in single precision too.

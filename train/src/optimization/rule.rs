@@ -1,5 +1,5 @@
-//! The arithmetic of optimizers over plain numbers: one pass over a parameter, its gradient and
-//! its moments. Knows no tensors and keeps no state.
+//! The update rules of the optimizers, over slices: one pass over a parameter, its gradient and its
+//! moments. Knows no tensors and keeps no state.
 
 use pulp::{Arch, NullaryFnOnce};
 
@@ -34,8 +34,8 @@ pub(crate) enum Rule {
         /// Added to the denominator.
         epsilon: f64,
     },
-    /// Hinton, Neural Networks for Machine Learning, lecture 6e (2012), with momentum: gradients over
-    /// the root of their mean square.
+    /// Hinton, Neural Networks for Machine Learning, lecture 6e (2012), with momentum: gradients
+    /// are divided by their root mean square.
     Rmsprop {
         /// Step size.
         learning_rate: f64,
@@ -48,14 +48,14 @@ pub(crate) enum Rule {
         /// Added to the denominator.
         epsilon: f64,
     },
-    /// Chen et al., Symbolic Discovery of Optimization Algorithms (2023), algorithm 2: steps of one
-    /// size, in the direction of the moment.
+    /// Chen et al., Symbolic Discovery of Optimization Algorithms (2023), algorithm 2: steps of
+    /// constant size, by the sign of the momentum.
     Lion {
         /// Step size.
         learning_rate: f64,
         /// Coefficient of the decay.
         weight_decay: f64,
-        /// How much the moment counts beside the newest gradient.
+        /// The weight of the momentum against the newest gradient.
         beta1: f64,
         /// Decay of the moment.
         beta2: f64,
@@ -69,17 +69,17 @@ pub(crate) enum Step {
     Sgd { rate: f32, penalty: f32, momentum: f32 },
     /// See [`Rule::Adam`].
     Adam {
-        /// Learning rate over the correction of the first moment.
+        /// The learning rate divided by the first moment's bias correction.
         rate: f32,
         /// L2 penalty; zero when decoupled.
         penalty: f32,
-        /// What the decoupled decay leaves of a weight; one when not decoupled.
+        /// The weight's factor for decoupled decay; one when not decoupled.
         kept: f32,
         beta1: f32,
         one_minus_beta1: f32,
         beta2: f32,
         one_minus_beta2: f32,
-        /// One over the root of the correction of the second moment.
+        /// One over the square root of the second moment's bias correction.
         second_scale: f32,
         epsilon: f32,
     },
@@ -95,7 +95,7 @@ pub(crate) enum Step {
     /// See [`Rule::Lion`].
     Lion {
         rate: f32,
-        /// What the decay leaves of a weight.
+        /// The weight's factor for decoupled decay.
         kept: f32,
         beta1: f32,
         one_minus_beta1: f32,
@@ -121,7 +121,7 @@ impl Rule {
         matches!(self, Self::Adam { .. } | Self::Rmsprop { .. })
     }
 
-    /// The rule at step number `number`, counted from 1, with a share of its learning rate.
+    /// The rule at step `number`, counted from 1, with its learning rate multiplied by `share`.
     pub(crate) fn at(&self, number: u64, share: f64) -> Step {
         match *self {
             Self::Sgd { learning_rate, weight_decay, momentum } => Step::Sgd {
@@ -170,7 +170,7 @@ impl Rule {
 }
 
 impl Step {
-    /// Updates `weights` and moments in place, with all that the processor can do. All slices have one
+    /// Updates `weights` and moments in place, with the CPU's widest SIMD. All slices have one
     /// length, except that `second` is empty for a rule without a second moment.
     pub(crate) fn apply(
         self,
@@ -231,7 +231,7 @@ impl Step {
             Self::Lion { rate, kept, beta1, one_minus_beta1, beta2, one_minus_beta2 } => {
                 for ((weight, gradient), moment) in weights.iter_mut().zip(gradients).zip(first) {
                     let towards = beta1 * *moment + one_minus_beta1 * gradient;
-                    // Nothing has no sign.
+                    // `signum` would turn 0 into 1.
                     let sign = if towards == 0.0 { 0.0 } else { towards.signum() };
                     *weight = kept * *weight - rate * sign;
                     *moment = beta2 * *moment + one_minus_beta2 * gradient;
@@ -241,7 +241,7 @@ impl Step {
     }
 }
 
-/// A step on its way to the instructions that this processor has.
+/// The arguments of a step, for SIMD dispatch.
 struct Update<'a> {
     step: Step,
     weights: &'a mut [f32],

@@ -1,22 +1,21 @@
-//! How the learning rate changes while a trial trains: a share of it for each step of the optimizer, by
-//! how much of the training is done. So it is the same wherever the steps are computed.
+//! Learning-rate schedules. The factor for each optimizer step depends only on the fraction of
+//! training that is done, so it is the same wherever the steps are computed.
 
 use std::f64::consts::PI;
 
-/// What is left of the learning rate at the end. Not nothing: a trial may go on with more epochs.
+/// The final learning-rate factor. Not zero, because a trial may be extended by more epochs.
 const END: f64 = 0.01;
 
-/// What a cycle begins with, and how long it rises.
+/// The initial factor of a one-cycle schedule, and the fraction of it spent rising.
 const CYCLE_START: f64 = 0.04;
 const CYCLE_RISE: f64 = 0.3;
 
-/// The course of the learning rate.
+/// The shape of a learning-rate schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Course {
-    /// It stays as it is.
     Constant,
-    /// He et al., Deep Residual Learning (2015), section 4.2: a tenth after half, and after three
-    /// quarters again.
+    /// He et al., Deep Residual Learning (2015), section 4.2: divides by 10 at 50% and again at
+    /// 75%.
     Step,
     /// Loshchilov and Hutter, SGDR (ICLR 2017), equation 5, without restarts.
     Cosine,
@@ -32,18 +31,18 @@ pub(crate) const COURSES: &[(&str, Course)] = &[
     ("one_cycle", Course::OneCycle),
 ];
 
-/// The course of a trial.
+/// The learning-rate schedule of a trial.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Schedule {
     pub(crate) course: Course,
-    /// For which part of the training the learning rate grows from nothing.
+    /// The fraction of the schedule spent on linear warmup from 0.
     pub(crate) warmup: f64,
-    /// Over how many epochs it runs.
+    /// The length of the schedule.
     pub(crate) epochs: f64,
 }
 
 impl Schedule {
-    /// The share of the learning rate for the step that ends after so many epochs.
+    /// The learning-rate factor for the step that ends after `epochs` epochs.
     pub(crate) fn share(&self, epochs: f64) -> f64 {
         let done = (epochs / self.epochs).min(1.0);
         if done < self.warmup {
@@ -62,7 +61,8 @@ impl Schedule {
     }
 }
 
-/// From one value to another along half a wave. `libm`: the same bits on every machine.
+/// Cosine interpolation between two values. It uses `libm`, so the bits are the same on every
+/// machine.
 fn between(from: f64, to: f64, done: f64) -> f64 {
     to + (from - to) * (1.0 + libm::cos(PI * done)) / 2.0
 }

@@ -18,7 +18,7 @@ const CLASS: &str = "The file and name of a Python class, such as `train.py:Digi
 const COMMAND: &str = "The command that starts a worker process, see docs/worker.md.";
 const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 
-/// A family whose models are trained by processes of the user's.
+/// A family whose models are trained by the user's processes.
 #[derive(Debug)]
 pub struct Workers {
     name: &'static str,
@@ -144,14 +144,14 @@ pub(crate) fn worker_rows<'a>(
     })
 }
 
-/// Rows that are in no file.
+/// Copies all rows into an in-memory partition.
 fn gathered(rows: &dyn PartitionRows) -> Result<Partition, RowsLost> {
     let (width, steps, all) = (rows.width(), rows.steps(), (0..rows.rows()).collect::<Vec<_>>());
     let (mut numbers, mut categories, mut pixels) = (Vec::new(), Vec::new(), Vec::new());
     rows.numbers(&all, &mut |some| numbers.extend_from_slice(some))?;
     rows.categories(&all, &mut |some| categories.extend_from_slice(some))?;
     rows.pixels(&all, &mut |some| pixels.extend_from_slice(some))?;
-    // Each example has its own steps here, also those that examples share.
+    // Each example gets its own copy of its steps, even where windows overlap.
     let starts = all.iter().filter(|_| steps > 1).map(|row| (row * steps) as i32).collect();
     let target = rows.target().clone();
     Ok(Partition { width, steps, starts, numbers, categories, pixels, target })
@@ -166,7 +166,7 @@ pub fn described_with(problem: &Problem, dataset: Option<&Json>) -> Json {
     all
 }
 
-/// What the data asks of a model.
+/// Describes a problem as JSON, for a worker.
 pub fn described(problem: &Problem) -> Json {
     let inputs = &problem.inputs;
     let width = inputs.width();

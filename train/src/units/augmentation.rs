@@ -1,4 +1,4 @@
-//! Changes of images that leave them what they are, made anew each time that a network trains on them.
+//! Image augmentation: random translations and flips, drawn again for every training batch.
 
 use crate::kernels::images::channels_last;
 use crate::settings::Settings;
@@ -9,7 +9,7 @@ use wallaby_core::parameter::{Accepts, Parameter};
 const SHIFT: &str = "Augmentation: maximum random translation in pixels, with edge padding.";
 const MIRROR: &str = "Augmentation: random horizontal flip with probability 0.5.";
 
-/// How images are changed.
+/// The augmentation settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Augmentation {
     shift: u32,
@@ -17,7 +17,6 @@ pub(crate) struct Augmentation {
 }
 
 impl Augmentation {
-    /// Its parameters.
     pub(crate) fn parameters() -> [Parameter; 2] {
         [
             Parameter::new("shift", Accepts::Int { low: 0, high: 1024 }, 0, SHIFT),
@@ -25,18 +24,19 @@ impl Augmentation {
         ]
     }
 
-    /// As configured.
+    /// Reads the settings from a configuration.
     pub(crate) fn read(settings: Settings<'_>) -> Result<Self, UnitError> {
         Ok(Self { shift: settings.count("shift")? as u32, mirror: settings.flag("mirror")? })
     }
 
-    /// Takes the images out of a batch: `[examples, height, width, channels]`, changed if `mode` trains.
+    /// Takes the images out of a batch as `[examples, height, width, channels]`, augmented if
+    /// `mode` trains.
     pub(crate) fn take_from(self, batch: &mut Batch, mode: &mut Mode) -> Tensor<4> {
         let images = batch.image.take().expect("the network was built for images");
         channels_last(self.apply(images, mode))
     }
 
-    /// `[examples, channels, height, width]`, changed if `mode` trains.
+    /// Augments `[examples, channels, height, width]` if `mode` trains.
     fn apply(self, images: Tensor<4>, mode: &mut Mode) -> Tensor<4> {
         if !mode.is_training() || self == (Self { shift: 0, mirror: false }) {
             return images;

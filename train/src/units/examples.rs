@@ -1,5 +1,5 @@
-//! The examples of a partition on the device that wants them: on the processor they are gathered batch
-//! by batch, a graphics card takes them from the rows that lie on it.
+//! Supplies the mini-batches of a partition on a device. On the CPU they are gathered batch by
+//! batch; a GPU selects them from its cached rows.
 
 use crate::networks::batch::Gathered;
 use crate::{Batch, Unit, UnitError};
@@ -7,7 +7,7 @@ use burn::tensor::Device;
 use std::sync::Arc;
 use wallaby_data::{Inputs, PartitionRows};
 
-/// See the module.
+/// The source of a unit's mini-batches.
 pub(crate) struct Examples<'a> {
     pub(crate) partition: &'a dyn PartitionRows,
     inputs: &'a Inputs,
@@ -16,7 +16,7 @@ pub(crate) struct Examples<'a> {
 }
 
 impl<'a> Examples<'a> {
-    /// Those of a partition, for a unit that computes on `device`.
+    /// The batches of `partition`, for a unit that computes on `device`.
     ///
     /// # Errors
     /// As [`Batch::gather`].
@@ -35,7 +35,7 @@ impl<'a> Examples<'a> {
         Ok(Self { partition, inputs, device, held })
     }
 
-    /// Some of them as plain numbers.
+    /// A mini-batch in host memory.
     ///
     /// # Errors
     /// As [`Gathered::of`].
@@ -43,7 +43,7 @@ impl<'a> Examples<'a> {
         Gathered::of(self.partition, self.inputs, rows)
     }
 
-    /// Some of them.
+    /// A mini-batch as tensors on the device.
     ///
     /// # Errors
     /// As [`Batch::gather`].

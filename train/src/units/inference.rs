@@ -1,5 +1,5 @@
-//! Answers of a network without learning from them, in batches of a fixed size, so that they
-//! depend on nothing but the state and the rows.
+//! Inference in batches of a fixed size, so that predictions depend only on the checkpoint and the
+//! rows.
 
 use crate::checkpoint::restore;
 use crate::networks::weights;
@@ -9,14 +9,14 @@ use crate::{Architecture, Mode, Network, Unit, UnitError};
 use burn::tensor::Tensor;
 use wallaby_data::{Inputs, PartitionRows};
 
-/// Rows of a batch.
+/// The most rows in a batch.
 const BATCH_ROWS: usize = 1024;
 
-/// Numbers that are given or made at once, if one row has no more: 64 MiB. Not what this machine has, since the answers
-/// would then depend on it.
+/// The most inputs or activations in a batch, unless one row has more: 64 MiB. It is not derived
+/// from the machine's memory, since the predictions would then depend on that.
 const BATCH_VALUES: usize = 1 << 24;
 
-/// The outputs of the unit's network for a partition, row after row, and the steps it has taken.
+/// The row-major outputs of the unit's network for a partition, and its optimizer step count.
 pub(crate) fn outputs<A: Architecture>(
     architecture: &A,
     unit: &Unit<'_>,
@@ -43,7 +43,7 @@ pub(crate) fn outputs<A: Architecture>(
     Ok((outputs, checkpoint.map_or(0, |checkpoint| checkpoint.header.steps)))
 }
 
-/// Rows of a batch of examples of so many values.
+/// The inference batch size for examples with this many values.
 pub(crate) fn batch_rows(example_values: usize) -> usize {
     (BATCH_VALUES / example_values.max(1)).clamp(1, BATCH_ROWS)
 }
@@ -54,7 +54,7 @@ pub(crate) fn example_values(inputs: &Inputs) -> usize {
     inputs.steps.max(1) as usize * (width.numbers + width.categories + width.pixels)
 }
 
-/// Refuses a network's answer unless it has the shape `[rows, outputs]`.
+/// Rejects a network's output unless it has the shape `[rows, outputs]`.
 pub(crate) fn check_shape(
     output: &Tensor<2>,
     shape: [usize; 2],
@@ -67,7 +67,7 @@ pub(crate) fn check_shape(
     Err(UnitError::BadNetwork { family, reason })
 }
 
-/// A network's answer as numbers.
+/// Checks a network's output, and reads it into host memory.
 pub(crate) fn numbers(
     output: Tensor<2>,
     shape: [usize; 2],

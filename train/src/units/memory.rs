@@ -1,5 +1,5 @@
-//! How much of the processor's memory a unit takes beside the rows of its partition, from the shapes
-//! of its network alone: nothing is allocated to find out. An estimate.
+//! Estimates the host memory of a unit, besides the rows of its partition. It uses only the shapes
+//! of the network, and allocates nothing.
 
 use crate::DeviceKind;
 use crate::networks::weights::Slot;
@@ -7,21 +7,20 @@ use crate::units::inference;
 use std::collections::BTreeMap;
 use wallaby_data::Problem;
 
-/// Bytes of a number.
 const NUMBER: u64 = 4;
 
-/// How often a batch is there at once: gathered, and as what the first layer made of it.
+/// Simultaneous copies of a batch: as gathered, and as the input layer's output.
 const INPUT_COPIES: u64 = 2;
 
-/// How often what a layer makes is there at once: before and after its activation, what dropout
-/// keeps of it, and its gradient.
+/// Simultaneous copies of a layer's output: before and after its activation, after dropout, and its
+/// gradient.
 const OUTPUT_COPIES: u64 = 4;
 
-/// A unit, as far as its memory is concerned.
+/// The quantities that determine a unit's memory.
 pub(crate) struct Extent<'a> {
     /// The parameters of the network by path.
     pub(crate) slots: &'a BTreeMap<String, Slot>,
-    /// What the network makes of an example besides, see [`crate::Architecture::inner_values`].
+    /// Additional activations per example; see [`crate::Architecture::inner_values`].
     pub(crate) inner: Option<usize>,
     /// Moments that the optimizer keeps of each weight.
     pub(crate) moments: u64,
@@ -34,12 +33,12 @@ pub(crate) struct Extent<'a> {
 }
 
 impl Extent<'_> {
-    /// The bytes that it takes at most, whether it trains or validates.
+    /// The peak bytes, whether the unit trains or validates.
     pub(crate) fn bytes(&self) -> u64 {
         let weights = self.slots.values().map(size_of).fold(0, u64::saturating_add);
         let outputs = values_of_example(self.slots, self.inner, self.problem);
         let here = u64::from(self.device == DeviceKind::Cpu);
-        // The state before the unit, the network, its moments, and the next state, for which the
+        // The previous checkpoint, the network, its moments, and the next checkpoint, for which the
         // weights are copied first.
         let state = 1 + self.moments;
         let of_weights = weights.saturating_mul(state + here + self.moments + 1 + state);
@@ -60,7 +59,7 @@ fn size_of(slot: &Slot) -> u64 {
     slot.shape.iter().fold(1, |size, length| size.saturating_mul(*length as u64))
 }
 
-/// How many numbers a network makes of an example.
+/// The number of activations that a network computes for one example.
 pub(crate) fn values_of_example(
     slots: &BTreeMap<String, Slot>,
     inner: Option<usize>,

@@ -1,11 +1,13 @@
-//! Validation metrics from all outputs and targets of a partition. Pure arithmetic in double
-//! precision, in row order.
+//! Validation metrics from all outputs and targets of a partition. Classification metrics come from
+//! the confusion matrix and from the ROC and precision-recall curves. All arithmetic is in double
+//! precision and in row order, so results are reproducible bit for bit.
 
 use crate::family::Metrics;
 use crate::optimization::loss::Criterion;
 use wallaby_data::{Problem, Target};
 
-/// The metrics of `problem` from its outputs, in the units of the partition. There is at least one row.
+/// The metrics of `problem` from a model's outputs (logits or values), in the partition's scaled
+/// units. There must be at least one row.
 pub(crate) fn of_outputs(outputs: &[f32], problem: &Problem, target: &Target) -> Metrics {
     let known = problem.metrics();
     let metrics = match target {
@@ -235,7 +237,7 @@ mod tests {
         assert_all(&metrics, &[("mape", 0.5)]);
     }
 
-    /// The areas are those of all pairs, counted one by one.
+    /// The expected areas were counted over all pairs by hand.
     #[test]
     fn two_classes_are_judged_by_the_second() {
         let second = [0.1f32, 0.4, 0.35, 0.8, 0.35, 0.9];
@@ -261,7 +263,7 @@ mod tests {
         let sure = |class: usize| (0..3).map(move |at| if at == class { 2.0f32 } else { 0.0 });
         let outputs: Vec<f32> = [0, 0, 1, 2, 1].into_iter().flat_map(sure).collect();
         let metrics = of_classes(&outputs, 3, &[0, 0, 0, 1, 1]);
-        // Nobody is of the third class, and one row was said to be.
+        // No row is of the third class, and one row is predicted as it.
         assert_all(
             &metrics,
             &[

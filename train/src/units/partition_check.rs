@@ -1,10 +1,10 @@
-//! Whether a partition is one of a problem. What passes can be gathered and learnt from without a
-//! panic. Categories are checked when they are gathered: they may not be in memory.
+//! Checks that a partition matches a problem. One that passes can be gathered and trained on
+//! without a panic. Categories are checked when they are gathered, since they may not be in memory.
 
 use crate::UnitError;
 use wallaby_data::{Inputs, PartitionRows, Problem, Target, Task, Width};
 
-/// Checks that `partition` is one of `problem`, with at least one row.
+/// Checks that `partition` matches `problem` and has at least one row.
 pub(crate) fn check(problem: &Problem, partition: &dyn PartitionRows) -> Result<(), UnitError> {
     check_inputs(&problem.inputs, partition)?;
     if partition.rows() == 0 {
@@ -25,7 +25,7 @@ pub(crate) fn check(problem: &Problem, partition: &dyn PartitionRows) -> Result<
     }
 }
 
-/// Checks all but the target and the categories.
+/// Checks everything but the target and the categories.
 pub(crate) fn check_inputs(
     inputs: &Inputs,
     partition: &dyn PartitionRows,
@@ -53,11 +53,11 @@ fn describe(Width { numbers, categories, pixels }: Width) -> String {
     )
 }
 
-/// Checks the categories of whole steps: an embedding has a row for each class and no more.
+/// Checks that the categories of whole steps are within their embedding tables.
 pub(crate) fn check_categories(inputs: &Inputs, categories: &[i32]) -> Result<(), UnitError> {
     for step in categories.chunks_exact(inputs.categories.len().max(1)) {
         for (class, column) in step.iter().zip(&inputs.categories) {
-            // A negative number becomes a large one.
+            // The cast turns a negative index into a large one.
             if *class as u32 >= column.classes {
                 let (name, classes) = (&column.name, column.classes);
                 return bad(format!(

@@ -1,12 +1,12 @@
-//! How far a unit has come, told while it runs, and the wish that it stops.
-//! Shared between the thread that computes a unit and whoever watches over it.
+//! The progress of a running unit, and the flag that stops it. Shared between the thread that
+//! computes the unit and its watchdog.
 
 use crate::UnitError;
 use std::sync::Arc;
 
 /// The progress of one unit; each unit has its own.
 ///
-/// The numbers are hints for others: nothing that a unit computes depends on them.
+/// The counts are informational: nothing that a unit computes depends on them.
 #[derive(Debug, Default)]
 pub struct Progress(Arc<wallaby_executor::Progress>);
 
@@ -20,16 +20,16 @@ impl Progress {
         &self.0
     }
 
-    /// For the family: one more batch of `expected` is done.
+    /// Called by the family: one more batch of `expected` is done.
     ///
     /// # Errors
-    /// [`UnitError::Stopped`] if the unit is to end here, without a result.
+    /// [`UnitError::Stopped`] if the unit must end here, without a result.
     pub fn batch_done(&self, expected: usize) -> Result<(), UnitError> {
         self.0.advance(expected);
         self.go_on()
     }
 
-    /// For the family: so many batches, or rows, of `expected` are done.
+    /// Called by the family: `done` of `expected` batches, or rows, are done.
     ///
     /// # Errors
     /// As [`Progress::batch_done`].
@@ -38,7 +38,7 @@ impl Progress {
         self.go_on()
     }
 
-    /// For whoever holds the unit back for a good reason: it does not hang.
+    /// Signals that the unit is not hung, although it makes no progress.
     ///
     /// # Errors
     /// As [`Progress::batch_done`].
@@ -47,7 +47,7 @@ impl Progress {
         self.go_on()
     }
 
-    /// For whoever has nothing to tell.
+    /// Checks for a stop request without reporting progress.
     ///
     /// # Errors
     /// As [`Progress::batch_done`].
@@ -55,7 +55,7 @@ impl Progress {
         if self.0.is_stopped() { Err(UnitError::Stopped) } else { Ok(()) }
     }
 
-    /// Has the unit end after the batch that it computes now.
+    /// Requests that the unit end after its current batch.
     pub fn stop(&self) {
         self.0.stop();
     }
@@ -65,7 +65,7 @@ impl Progress {
         self.0.done()
     }
 
-    /// A number that changes as long as the unit does not hang.
+    /// A counter that keeps changing unless the unit hangs.
     pub fn pulse(&self) -> usize {
         self.0.pulse()
     }

@@ -1,5 +1,5 @@
-//! A trial in training: its network and its optimizer between two states.
-//! One pass after the other changes them exactly as if they were saved and restored in between.
+//! The training loop of a network. Consecutive passes change the network and its optimizer exactly
+//! as if they were checkpointed and restored in between.
 
 use crate::checkpoint::State;
 use crate::checkpoint::restore;
@@ -14,7 +14,7 @@ use crate::{Architecture, Mode, Network, Unit, UnitError};
 use burn::tensor::{Device, Tensor, TensorData};
 use wallaby_data::PartitionRows;
 
-/// See the module.
+/// A network and its optimizer, in memory between two checkpoints.
 pub(crate) struct Session<N> {
     network: N,
     optimizer: Optimizer,
@@ -26,7 +26,7 @@ pub(crate) struct Session<N> {
 }
 
 impl<N: Network> Session<N> {
-    /// Takes up the trial where the unit's state left it, or begins it.
+    /// Resumes the trial from the unit's checkpoint, or starts it.
     pub(crate) fn open<A>(architecture: &A, unit: &Unit<'_>) -> Result<Self, UnitError>
     where
         A: Architecture<Network = N>,
@@ -41,7 +41,7 @@ impl<N: Network> Session<N> {
             None => Optimizer::new(&recipe, &trainable),
         };
         if unit.state.is_none() {
-            // What trials before this one have left is of no use to it.
+            // Memory that earlier trials left on the device is of no use to this one.
             unit.device.give_back();
         }
         let is_card = unit.device.rows().is_some();
@@ -52,8 +52,8 @@ impl<N: Network> Session<N> {
         Ok(Self { network, optimizer, recipe, family, outputs, device, is_card })
     }
 
-    /// One pass over the partition in mini-batches, in an order drawn from the unit's seed; gives
-    /// the mean loss of the rows, each at the moment of its batch.
+    /// Trains for one pass over the partition in mini-batches, shuffled by the unit's seed. Returns
+    /// the mean loss of the rows, each taken before its batch's step.
     pub(crate) fn pass(
         mut self,
         partition: &dyn PartitionRows,
@@ -93,7 +93,8 @@ impl<N: Network> Session<N> {
         Ok((self, total / order.len() as f64))
     }
 
-    /// One step of the layers of the network in its place; gives the losses of these rows before it.
+    /// One optimizer step on the hand-written MLP path. Returns the summed loss of these rows
+    /// before it.
     fn teach(
         &mut self,
         layers: &mut Layers,
@@ -112,8 +113,8 @@ impl<N: Network> Session<N> {
         Ok(loss.total)
     }
 
-    /// One step of the optimizer, with a share of its learning rate; adds the losses of these rows before
-    /// it.
+    /// One optimizer step through burn's autodiff, with the learning rate multiplied by `share`.
+    /// Adds the loss of these rows before the step to `losses`.
     fn learn(
         mut self,
         examples: &Examples<'_>,
@@ -140,7 +141,8 @@ impl<N: Network> Session<N> {
             let loss = criterion.loss(&answers, self.outputs, target, rows);
             losses.known += loss.total;
             let slope = Tensor::from_data(TensorData::new(loss.slope, shape), &self.device);
-            // The sum of outputs times slope has the gradients of the loss.
+            // The sum of the outputs times the loss's gradient has the same weight gradients as the
+            // loss.
             (output * slope).sum().backward()
         };
         if !losses.known.is_finite() {
@@ -150,7 +152,7 @@ impl<N: Network> Session<N> {
         Ok(self)
     }
 
-    /// The state, unless it is of no use any more.
+    /// Encodes a checkpoint. Fails with [`UnitError::Diverged`] if any value is not finite.
     pub(crate) fn save(&self) -> Result<Vec<u8>, UnitError> {
         let (weights, kept) = (weights::read(&self.network)?, self.optimizer.kept()?);
         for (quantity, tensors) in [
@@ -180,13 +182,13 @@ impl<N: Network> Session<N> {
     }
 }
 
-/// The exponents of infinity and of what is no number are all ones.
+/// The exponent bits of an `f32`, which are all ones for infinity and NaN.
 const EXPONENT: u32 = 0x7f80_0000;
 
 fn all_finite(tensors: &Tensors) -> Result<bool, UnitError> {
     for data in tensors.values() {
         let values = data.as_slice::<f32>().map_err(UnitError::device)?;
-        // Without a way out of the loop it runs at the speed of memory.
+        // Without an early exit, the loop runs at memory bandwidth.
         let odd = |odd, value: &f32| odd | (value.to_bits() & EXPONENT == EXPONENT);
         if values.iter().fold(false, odd) {
             return Ok(false);

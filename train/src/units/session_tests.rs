@@ -45,7 +45,7 @@ impl Trial {
         }
     }
 
-    /// The state after `units` units, saved and restored at every one.
+    /// The checkpoint after `units` units, saved and restored at every one.
     fn hopping(&self, units: usize) -> Result<Vec<u8>, UnitError> {
         let mut state: Option<Vec<u8>> = None;
         for number in 0..units {
@@ -56,7 +56,7 @@ impl Trial {
         Ok(state.unwrap())
     }
 
-    /// The same without ever stopping.
+    /// The same in one session, without intermediate checkpoints.
     fn continuous(&self, units: usize) -> Vec<u8> {
         let mut session = Session::open(&Mlp, &self.unit(0, None)).unwrap();
         for number in 0..units {
@@ -74,7 +74,7 @@ impl Trial {
     }
 }
 
-/// Numbers, categories and images, all of which say something about the class.
+/// A problem with numbers, categories and images together.
 fn mixed() -> (Problem, Partition) {
     let size = ImageSize { height: 3, width: 4, channels: 2 };
     let (mut problem, mut rows) = synthetic::images(3, 250, size, 4);
@@ -210,7 +210,7 @@ fn a_schedule_follows_the_part_of_the_training() {
     }
 }
 
-/// By how much the weight that has changed most differs between two states.
+/// The largest change of any weight between two checkpoints.
 fn furthest(before: &[u8], after: &[u8]) -> f32 {
     let [before, after] = [before, after].map(|state| {
         let bytes = crate::checkpoint::weights_only(state).unwrap();

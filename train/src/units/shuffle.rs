@@ -4,7 +4,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use wallaby_core::seed::Seed;
 
-/// The numbers 0 to `rows` in a random order.
+/// A random permutation of `0..rows`.
 ///
 /// Source: Fisher and Yates's shuffle in place, Knuth, The Art of Computer Programming, volume 2,
 /// section 3.4.2, algorithm P.

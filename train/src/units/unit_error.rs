@@ -1,5 +1,4 @@
-//! What can go wrong in a unit, other than a panic. Never says what to do about it: that is the
-//! study's decision.
+//! The errors of a unit, other than a panic. The study decides what to do about them.
 
 use crate::checkpoint::CheckpointError;
 use thiserror::Error;
@@ -11,7 +10,6 @@ pub enum UnitError {
     /// The configuration has a missing or unacceptable value.
     #[error("parameter {parameter} is {found}, expected {expected}")]
     BadConfig {
-        /// The parameter's name.
         parameter: String,
         /// The value as given, or "missing".
         found: String,
@@ -24,74 +22,69 @@ pub enum UnitError {
         /// What is wrong, as the rest of a sentence.
         reason: String,
     },
-    /// The rows of the partition are gone.
+    /// The rows of the partition can no longer be read.
     #[error(transparent)]
     RowsLost(#[from] RowsLost),
-    /// The family has no networks for such inputs.
+    /// The family does not support these inputs.
     #[error("family {family} {reason}")]
     UnfitInputs {
-        /// The family's name.
         family: &'static str,
-        /// What it does not take or would need, as the rest of a sentence.
+        /// What is unsupported or missing, as the rest of a sentence.
         reason: String,
     },
-    /// The network does not keep its contract.
+    /// The network breaks its contract.
     #[error("the network of family {family} {reason}")]
     BadNetwork {
-        /// The family's name.
         family: &'static str,
         /// What is wrong, as the rest of a sentence.
         reason: String,
     },
-    /// The state is damaged, or is not a state of this model.
+    /// The checkpoint is corrupt, or belongs to another model.
     #[error("the state cannot be restored: {0}")]
     BadState(#[from] CheckpointError),
-    /// The loss or a weight is not finite: the trial cannot go on.
+    /// The loss or a weight is not finite, so the trial cannot continue.
     #[error("the {quantity} is not finite after {steps} steps")]
     Diverged {
         /// What is not finite.
         quantity: &'static str,
-        /// Optimizer steps taken since the trial began.
+        /// Optimizer steps taken since the trial started.
         steps: u64,
     },
-    /// It was told to stop before its end, see [`crate::Progress::stop`].
+    /// The unit was stopped early; see [`crate::Progress::stop`].
     #[error("the unit was stopped")]
     Stopped,
-    /// The device failed to compute or to hand over a result.
+    /// The device failed to compute or to return a result.
     #[error("the device failed: {reason}")]
     Device {
-        /// The device's own words.
+        /// The device's error message.
         reason: String,
     },
-    /// The user's program was ended, or cannot be reached.
+    /// The user's program was terminated, or cannot be reached.
     #[error("{reason}")]
     Program {
-        /// How it ended, and its last words.
+        /// How it ended, and its last output.
         reason: String,
     },
-    /// The user's program ended in an error of its own, which would come again.
+    /// The user's program failed with an error of its own, which a retry would repeat.
     #[error("{reason}")]
     ProgramError {
-        /// How it ended, and its last words.
+        /// How it ended, and its last output.
         reason: String,
     },
     /// Any other failure of a user's program.
     #[error(transparent)]
     Hosted(wallaby_programs::Error),
-    /// The user's program says nothing of what the study asks for.
+    /// The user's program did not report a metric that the study needs.
     #[error("the program exited without reporting {metric}; it reported: {printed}")]
     NoReport {
         /// The metric that is missing.
         metric: String,
-        /// Those that it has reported.
+        /// The metrics that it did report.
         printed: String,
     },
-    /// The family has no answer to give for single rows.
+    /// The family does not implement prediction.
     #[error("family {family} cannot predict, expected one that implements it")]
-    NoPrediction {
-        /// The family's name.
-        family: &'static str,
-    },
+    NoPrediction { family: &'static str },
 }
 
 impl UnitError {

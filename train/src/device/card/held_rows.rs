@@ -1,5 +1,5 @@
-//! The rows of partitions that lie on a graphics card: brought there once, they serve all trials that
-//! visit the partition. The rows that were used longest ago make room for others.
+//! An LRU cache of partitions in GPU memory. A partition is uploaded once and serves every trial
+//! that visits it.
 
 use crate::units::inference::{batch_rows, example_values};
 use crate::{Batch, UnitError};
@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use wallaby_core::ids::Digest;
 use wallaby_data::{Image, Inputs, PartitionRows};
 
-/// How much of a card the rows take at most, in numbers: 2 GiB. What is larger is brought batch by batch.
+/// The capacity in values: 2 GiB. A larger partition is uploaded batch by batch.
 const ROOM: usize = 1 << 29;
 
-/// Which rows: images are scaled on their way, as their study wants them.
+/// Includes the image statistics, because images are normalised on upload.
 type Key = (Digest, Option<Image>);
 
 struct Held {
@@ -21,7 +21,7 @@ struct Held {
     rows: Arc<Batch>,
 }
 
-/// See the module. The last ones were used last.
+/// The cached partitions, least recently used first.
 #[derive(Default)]
 pub(crate) struct HeldRows(Mutex<Vec<Held>>);
 
@@ -32,7 +32,7 @@ impl fmt::Debug for HeldRows {
 }
 
 impl HeldRows {
-    /// All rows of a partition on `device`, if they fit.
+    /// All rows of a partition on `device`; `None` if they exceed the capacity.
     ///
     /// # Errors
     /// As [`Batch::gather`].
@@ -48,7 +48,7 @@ impl HeldRows {
             return Ok(None);
         }
         let key = (digest, inputs.image);
-        // Who wants the same rows waits until they are there.
+        // The lock is held during the upload, so other callers wait for the same rows.
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(at) = all.iter().position(|held| held.key == key) {
             let held = all.remove(at);
@@ -59,7 +59,7 @@ impl HeldRows {
         while all.iter().map(|held| held.numbers).sum::<usize>() + numbers > ROOM {
             all.remove(0);
         }
-        // In pieces, so that the processor's memory never has them all.
+        // Upload in pieces, so that host memory never holds all rows.
         let order: Vec<usize> = (0..partition.rows()).collect();
         let pieces = order.chunks(batch_rows(example_values(inputs)));
         let pieces = pieces.map(|rows| Batch::gather(partition, inputs, rows, device));
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn what_does_not_fit_makes_the_oldest_go_or_stays_away() {
-        // Ten thousand steps of ten numbers, of which only the count matters here.
+        // Only the declared number of values matters here, not the actual rows.
         let (problem, partition) = synthetic::classification(3, 4, 2, 2);
         let (held, device) = (HeldRows::default(), Device::flex());
         let inputs = |steps| Inputs { steps, ..problem.inputs.clone() };

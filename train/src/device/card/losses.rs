@@ -1,16 +1,16 @@
-//! Losses as a graphics card computes them. They stay there until somebody needs to know them.
+//! Losses computed on a GPU. They stay on the device until their value is needed.
 
 use crate::UnitError;
 use crate::optimization::loss::Criterion;
 use burn::tensor::{Device, Int, Tensor, TensorData, activation};
 use wallaby_data::Target;
 
-/// After so many batches it is looked whether the loss is still a number.
+/// The loss is read back after this many batches, to detect divergence.
 const LOOK: usize = 64;
 
-/// What a network should have answered to the rows of a batch.
+/// The targets of a batch, on the device.
 pub(crate) enum Answers {
-    /// Class numbers, `[rows, 1]`.
+    /// Class indices, `[rows, 1]`.
     Classes(Tensor<2, Int>),
     /// Values, `[rows, 1]`.
     Values(Tensor<2>),
@@ -34,7 +34,7 @@ impl Answers {
 }
 
 impl Criterion {
-    /// The sum of the losses of `outputs`, as [`Criterion::loss`] has it.
+    /// The summed loss of `outputs`, as [`Criterion::loss`] defines it.
     pub(crate) fn sum(&self, outputs: Tensor<2>, answers: Answers) -> Tensor<1> {
         match answers {
             Answers::Classes(classes) => {
@@ -65,18 +65,18 @@ impl Criterion {
     }
 }
 
-/// The losses of a pass so far.
+/// The running loss of a pass.
 #[derive(Default)]
 pub(crate) struct Losses {
-    /// The sum of those that are known.
+    /// The sum that has been read back.
     pub(crate) known: f64,
-    /// The sum of the others.
+    /// The sum that is still on the device.
     on_card: Option<Tensor<1>>,
     batches: usize,
 }
 
 impl Losses {
-    /// Adds those of a batch, which become known now and then.
+    /// Adds the loss of a batch. It is read back only periodically.
     pub(crate) fn add_later(&mut self, sum: Tensor<1>) -> Result<(), UnitError> {
         self.on_card = Some(match self.on_card.take() {
             Some(others) => others + sum,
@@ -89,7 +89,7 @@ impl Losses {
         Ok(())
     }
 
-    /// The sum of all.
+    /// Reads back and returns the total loss.
     pub(crate) fn total(&mut self) -> Result<f64, UnitError> {
         if let Some(sum) = self.on_card.take() {
             let sum = sum.try_into_data().map_err(UnitError::device)?;

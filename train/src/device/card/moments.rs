@@ -1,5 +1,5 @@
-//! The weights of a network on a graphics card, with the moments of its optimizer: each is one long row
-//! of numbers, so that a step takes a few operations, however many layers there are.
+//! A network's weights and optimizer moments on a GPU. Each is one flat vector, so a step takes a
+//! few operations however many layers there are.
 
 use crate::UnitError;
 use crate::networks::weights::{self, Path, Shapes, Tensors};
@@ -9,7 +9,7 @@ use burn::module::{Module, ModuleMapper, ModuleVisitor, Param};
 use burn::tensor::{Device, Gradients, Tensor, TensorData};
 use std::collections::BTreeMap;
 
-/// See the module; parameters lie in the order of their paths.
+/// Flat weights and optimizer state. Parameters are ordered by path.
 #[derive(Debug, Clone)]
 pub(crate) struct Moments {
     shapes: Shapes,
@@ -19,17 +19,17 @@ pub(crate) struct Moments {
     averages: Option<Tensor<1>>,
 }
 
-/// How a step is taken.
+/// The options of one optimizer step.
 pub(crate) struct Manner {
     pub(crate) step: Step,
-    /// The greatest length of all gradients together.
+    /// The threshold for clipping the global gradient norm.
     pub(crate) clip: Option<f64>,
-    /// What a step leaves of the averages.
+    /// The decay of the weights' exponential moving average.
     pub(crate) kept: Option<f32>,
 }
 
 impl Moments {
-    /// Brings what an optimizer has kept to the device of its network.
+    /// Uploads an optimizer's state and the network's weights to `device`.
     pub(crate) fn bring(
         kept: &Kept,
         shapes: Shapes,
@@ -49,7 +49,7 @@ impl Moments {
         })
     }
 
-    /// Brings them back.
+    /// Reads the optimizer state back to the host.
     pub(crate) fn fetch(&self) -> Result<Kept, UnitError> {
         let some = |row: &Option<Tensor<1>>| {
             row.as_ref().map_or(Ok(Tensors::new()), |row| tensors(row, &self.shapes))
@@ -61,7 +61,7 @@ impl Moments {
         })
     }
 
-    /// One step of all parameters.
+    /// One optimizer step over all parameters.
     pub(crate) fn step<M: Module>(
         &mut self,
         network: M,
@@ -73,7 +73,7 @@ impl Moments {
         let (mut found, device) = (slopes.found, self.weights.device());
         let slope = |(path, shape): (&String, &Vec<usize>)| {
             let length: usize = shape.iter().product();
-            // What had no part in the loss has no slope.
+            // A parameter that did not affect the loss has no gradient.
             found.remove(path).unwrap_or_else(|| Tensor::zeros([length], &device))
         };
         let mut slope = Tensor::cat(self.shapes.iter().map(slope).collect(), 0);
@@ -96,7 +96,7 @@ impl Moments {
         network.map(&mut Replace { path: Path::default(), parts })
     }
 
-    /// [`Step::apply`] on all of them.
+    /// [`Step::apply`] on the flat vectors.
     fn apply(&mut self, step: Step, slope: Tensor<1>) {
         let (weights, first) = (self.weights.clone(), self.first.clone());
         let penalized = |penalty: f32| match penalty {
@@ -150,7 +150,7 @@ impl Moments {
     }
 }
 
-/// All numbers of these tensors, one after the other.
+/// Concatenates all tensors into one flat vector.
 fn row(tensors: &Tensors, device: &Device) -> Result<Tensor<1>, UnitError> {
     let mut numbers: Vec<f32> = Vec::new();
     for data in tensors.values() {
@@ -160,7 +160,7 @@ fn row(tensors: &Tensors, device: &Device) -> Result<Tensor<1>, UnitError> {
     Ok(Tensor::from_data(TensorData::new(numbers, [length]), device))
 }
 
-/// The opposite of [`row`].
+/// The inverse of [`row`].
 fn tensors(row: &Tensor<1>, shapes: &Shapes) -> Result<Tensors, UnitError> {
     let data = row.clone().try_into_data().map_err(UnitError::device)?;
     let mut rest = data.as_slice::<f32>().map_err(UnitError::device)?;

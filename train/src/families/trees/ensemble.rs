@@ -12,7 +12,7 @@ use serde_json::Value;
 const MAGIC_1: &[u8] = b"wallaby trees 1\n";
 const MAGIC_2: &[u8] = b"wallaby trees 2\n";
 
-/// Names a segment together with all before it.
+/// A digest that identifies a segment together with all earlier ones.
 pub(super) type Prefix = [u8; 32];
 
 /// The trees of one unit.
@@ -38,12 +38,12 @@ impl<'a> Segment<'a> {
     }
 }
 
-/// Whether a state is of this family.
+/// Whether a checkpoint belongs to this family.
 pub(super) fn is_ensemble(state: &[u8]) -> bool {
     state.starts_with(MAGIC_1) || state.starts_with(MAGIC_2)
 }
 
-/// The verified segments of a state; at least one.
+/// The verified segments of a checkpoint; at least one.
 pub(super) fn read(state: &[u8]) -> Result<Vec<Segment<'_>>, CheckpointError> {
     split(state).ok_or(CheckpointError::Damaged)
 }
@@ -67,7 +67,7 @@ fn split(state: &[u8]) -> Option<Vec<Segment<'_>>> {
     (rest.is_empty() && !segments.is_empty()).then_some(segments)
 }
 
-/// The state of these segments.
+/// Encodes these segments as a checkpoint.
 pub(super) fn write(segments: &[Segment<'_>]) -> Result<Vec<u8>, CheckpointError> {
     let count = |count: usize| {
         let too_large =

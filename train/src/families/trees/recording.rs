@@ -1,4 +1,4 @@
-//! Reads the margins that `hessboost` maintains while it trains, which it shows only to its loss.
+//! Reads the margins that `hessboost` maintains while it trains, which it exposes only to its loss.
 //! Evaluating the new trees again would take half as long as growing them.
 
 use hessboost::data::MetaInfo;
@@ -6,7 +6,7 @@ use hessboost::metric::EvalMetric;
 use hessboost::objective::{GradPair, Loss};
 use std::sync::{Arc, OnceLock};
 
-/// A built-in loss that keeps the margins from before one round.
+/// Wraps a built-in loss, and records the margins from before one round.
 pub(super) struct Recording {
     pub(super) loss: Arc<dyn Loss>,
     /// Counted from 0.
@@ -50,7 +50,7 @@ impl Loss for Recording {
         self.loss.const_hess()
     }
 
-    /// The margins of the earlier segments take the intercept's place.
+    /// The margins of the earlier segments replace the intercept.
     fn base_margins_info(&self, _: &MetaInfo) -> Vec<f32> {
         vec![0.0; self.n_outputs()]
     }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use wallaby_core::ids::Digest;
 use wallaby_data::{Inputs, PartitionRows};
 
-/// Bytes of a feature value: as a number, and as the bin that it falls into.
+/// Bytes per feature value: the number, and its bin.
 pub(super) const FEATURE_BYTES: u64 = 8;
 
 /// The rows of a unit.
@@ -44,7 +44,8 @@ impl<'a> Rows<'a> {
         Ok(Self { unit, features })
     }
 
-    /// The features, with `margins` in the place of a model's intercept. Copies share their bins.
+    /// The features, with `margins` as the base margin instead of an intercept. Copies share their
+    /// bins.
     pub(super) fn with(&self, margins: Option<&[f32]>) -> Result<DMatrix, UnitError> {
         let features = DMatrix::clone(&self.features);
         match margins {
@@ -106,7 +107,7 @@ impl<'a> Rows<'a> {
     }
 }
 
-/// A place in the cache for something derived from a unit's partition.
+/// A cache key for a value derived from a unit's partition.
 #[derive(Clone, Copy)]
 struct Entry<'a> {
     cache: &'a dyn Cache,
@@ -124,7 +125,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// All inputs of an example side by side: numbers, then categories, then pixels.
+/// The feature matrix: each row has an example's numbers, then categories, then pixels.
 pub(super) fn matrix(partition: &dyn PartitionRows, inputs: &Inputs) -> Result<DMatrix, UnitError> {
     let (width, steps, rows) = (partition.width(), partition.steps(), partition.rows());
     let [numbers, categories, pixels] =
@@ -156,7 +157,7 @@ pub(super) fn matrix(partition: &dyn PartitionRows, inputs: &Inputs) -> Result<D
     matrix.with_feature_types(&kinds).map_err(broken)
 }
 
-/// Puts `width` values of each row into the columns from `start` on.
+/// Copies `width` values of each row into the columns from `start` on.
 fn put<T: Copy>(
     values: &[T],
     width: usize,

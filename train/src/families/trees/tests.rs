@@ -85,7 +85,7 @@ fn a_cache_changes_no_bit_and_each_segment_is_evaluated_once() {
         }
         // The features, and the margins of four segments.
         assert_eq!(cache.0.lock().unwrap().1, 5);
-        // After a rollback the cache is ahead of the state, and then behind it.
+        // After a rollback the cache is ahead of the checkpoint, and then behind it.
         for state in [1, 3].map(|at| Some(states[at].as_slice())) {
             let predicted = |unit| Trees.predict(&Unit { state, ..unit }, &whole).unwrap();
             assert_eq!(predicted(cached), predicted(first));

@@ -1,10 +1,10 @@
-//! XGBoost's form of a model. It expects the two children of a node beside each other, the left one first, and
-//! reads beyond its memory where they are not.
+//! Adapts an exported model for XGBoost. It expects the two children of a node to be adjacent, the
+//! left one first, and reads out of bounds if they are not.
 
 use crate::checkpoint::CheckpointError;
 use serde_json::{Map, Value};
 
-/// What a tree keeps for each node.
+/// The per-node arrays of a tree.
 const OF_NODES: [&str; 10] = [
     "base_weights",
     "default_left",
@@ -65,7 +65,7 @@ fn order(tree: &mut Map<String, Value>) -> Option<()> {
     };
     let [left, right] = ["left_children", "right_children"].map(|name| numbers(tree, name));
     let (left, right) = (left?, right?);
-    // Old numbers of the nodes, in their new order.
+    // The old node indices, in breadth-first order.
     let mut nodes = vec![0_usize];
     let mut at = 0;
     while let Some(node) = nodes.get(at).copied() {
@@ -82,7 +82,7 @@ fn order(tree: &mut Map<String, Value>) -> Option<()> {
     nodes.iter().zip(0..).for_each(|(node, at)| new[*node] = at);
     let renumbered = |value: &Value| {
         let node = value.as_i64().and_then(|node| usize::try_from(node).ok());
-        // The root's parent is none of them, and neither are the children of a leaf.
+        // The root's parent and a leaf's children are not node indices, and stay as they are.
         node.and_then(|node| new.get(node)).map_or_else(|| value.clone(), |at| (*at).into())
     };
     for name in OF_NODES {
@@ -94,7 +94,7 @@ fn order(tree: &mut Map<String, Value>) -> Option<()> {
         let ordered = if is_link { ordered.iter().map(renumbered).collect() } else { ordered };
         tree.insert(name.to_owned(), Value::Array(ordered));
     }
-    // The questions about categories follow the nodes.
+    // Renumber the categorical splits too.
     let [of, starts, sizes] = ["categories_nodes", "categories_segments", "categories_sizes"]
         .map(|name| numbers(tree, name));
     let (of, starts, sizes) = (of?, starts?, sizes?);

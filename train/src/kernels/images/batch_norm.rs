@@ -7,11 +7,11 @@ use crate::kernels::vector::{add, mask_inactive, relu, vectorized};
 use burn::nn::BatchNorm;
 use burn::tensor::{Tensor, activation};
 
-/// Values of a stripe at least. Loops run over stripes of whole pixels, since one pixel may not fill
-/// a vector.
+/// The minimum number of values in a stripe. Loops run over stripes of whole pixels, since one
+/// pixel may not fill a vector.
 const STRIPE: usize = 256;
 
-/// Stripes that are summed in single precision.
+/// The number of stripes summed in single precision before the total is widened.
 const SUMMED: usize = 64;
 
 /// `norm`, plus `residual`, then ReLU if `rectifies`. On an autodiff device it uses the statistics of
@@ -73,7 +73,7 @@ impl Normalization {
         striped(&self.scales.iter().zip(gamma).map(|(a, b)| a * b).collect::<Vec<_>>())
     }
 
-    /// A residual of another size than the images is none.
+    /// A residual whose size differs from the images' is a placeholder, and is ignored.
     fn forward(&self, [images, gamma, beta, residual]: [&[f32]; 4]) -> Vec<f32> {
         let (means, gains, beta) = (striped(&self.means), self.gains(gamma), striped(beta));
         let mut output = Vec::with_capacity(images.len());

@@ -15,13 +15,13 @@ use crate::kernels::vector::{add, at_least, column_sums, mask_inactive, rectify,
 use burn::nn::conv::Conv2d;
 use burn::tensor::Tensor;
 
-/// Values of a band's patches and outputs: 128 KiB.
+/// The number of values in a band's patches and outputs: 128 KiB.
 const BAND: usize = 1 << 15;
 
-/// Patches of a band at least, since each band reads all weights. A multiple of 4.
+/// The minimum number of patches in a band, since each band reads all weights. A multiple of 4.
 const MIN_PATCHES: usize = 132;
 
-/// Patches of a band of the sparse products. A multiple of 4.
+/// The number of patches in a band of the sparse products. A multiple of 4.
 const SPARSE_PATCHES: usize = 256;
 
 /// With fewer values in a patch's row, dense products are faster.
@@ -85,7 +85,7 @@ struct Convolution {
 struct Band<'a> {
     padded: &'a [f32],
     starts: &'a [usize],
-    /// Of their outputs.
+    /// The gradient of their outputs.
     gradient: &'a [f32],
     /// For each pooled output, which patch of its window it came from.
     which: &'a [u8],
@@ -97,12 +97,12 @@ struct Band<'a> {
 }
 
 impl Convolution {
-    /// Patches of a band.
+    /// The number of patches in a band.
     fn band(self) -> usize {
         (BAND / (self.patches.size() + self.outputs) / 4 * 4).max(MIN_PATCHES)
     }
 
-    /// Values in the output of so many patches.
+    /// The number of output values of `patches` patches.
     fn values(self, patches: usize) -> usize {
         patches / if self.pools { 4 } else { 1 } * self.outputs
     }

@@ -10,13 +10,13 @@ use std::ops::Range;
 /// Values that are copied as one block. A patch's row is copied in whole blocks, without a call.
 const BLOCK: usize = 8;
 
-/// Patches of a group of examples, unless one has more.
+/// The number of patches in a group of examples, unless a single example has more.
 const GROUP: usize = 1024;
 
 /// Where the patches of a group of examples lie in its padded copy, which is small enough to stay cached.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Patches {
-    /// Of the unpadded images.
+    /// The shape of the unpadded images.
     pub(super) shape: [usize; 4],
     /// The kernel's height and width.
     pub(super) side: usize,
@@ -26,7 +26,7 @@ pub(super) struct Patches {
 }
 
 impl Patches {
-    /// The shape of an output with so many channels.
+    /// The shape of an output with `channels` channels.
     pub(super) fn output(self, channels: usize) -> [usize; 4] {
         let [examples, height, width, _] = self.shape;
         [examples, height.div_ceil(self.stride), width.div_ceil(self.stride), channels]
@@ -146,8 +146,8 @@ impl Patches {
     }
 }
 
-/// Packs the runs at each start plus each of `rows`. Of each, `copied` values are copied, which compiles
-/// to a few moves if it is a constant; what is too much is overwritten by the next run.
+/// Packs the runs at each start plus each of `rows`. It copies `copied` values of each, which
+/// compiles to a few moves if that is a constant; the excess is overwritten by the next run.
 #[inline(always)]
 fn copy_runs(
     from: &[f32],

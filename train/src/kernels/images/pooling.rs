@@ -95,7 +95,7 @@ fn backward(pass: &Pass<'_, 1>, pooling: Pooling, starts: &[[usize; 4]], which: 
         || {
             let outputs = pass.gradient.chunks_exact(channels).zip(which.chunks_exact(channels));
             for (window, (gradient, which)) in starts.iter().zip(outputs) {
-                // Backwards: of a pixel that counts twice, the first is the maximum.
+                // In reverse: if a pixel appears twice, its first occurrence is the argmax.
                 for (pixel, start) in window.iter().enumerate().rev() {
                     let to = &mut of_images[*start..][..channels];
                     match pooling {
