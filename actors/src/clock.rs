@@ -1,18 +1,16 @@
-//! The clock of a node: wall-clock time that never runs backwards while the process lives, and
-//! stands still while the process does.
-//! The only place where actors read the time that they hand to core.
+//! A node's clock: wall-clock time that never runs backwards within a process, and pauses while the
+//! process is suspended. It is the only source of the time that actors pass to core.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use wallaby_core::ids::Moment;
 
-/// The longest time between two readings that counts. A process that ticks several times a second
-/// and was silent for longer was stopped (Ctrl-Z, a suspended laptop, a paused container): its
-/// units were stopped with it, and neither a lease nor a budget may run out meanwhile.
+/// The longest gap between two readings that counts as elapsed time. The process reads the clock
+/// several times a second, so a longer gap means that it was suspended (Ctrl-Z, a sleeping laptop,
+/// a paused container). Its units were suspended too, so no lease or budget may expire meanwhile.
 const GAP_MAX: Duration = Duration::from_secs(2);
 
-/// Milliseconds since the Unix epoch at the start of the process, plus the time since then on the
-/// monotonic clock, less the times in which the process stood still. A clock that is set back or
-/// forth does not disturb a running study.
+/// Milliseconds since the Unix epoch at process start, plus the monotonic time since then, minus
+/// the time spent suspended. Changes to the system clock do not affect a running study.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     last: Instant,
@@ -26,7 +24,7 @@ impl Clock {
         Self { last: Instant::now(), now: since_epoch }
     }
 
-    /// The time now. To be read at least every second while a study runs.
+    /// The current time. Must be called at least once a second while a study runs.
     pub fn now(&mut self) -> Moment {
         self.advance(Instant::now())
     }

@@ -1,5 +1,5 @@
-//! A node among others: what connects it with them. Letters go over the sessions of
-//! `ractor_cluster`, blobs and questions over HTTP, who is there is gossip.
+//! Connects a node to the rest of its cluster. Messages travel over `ractor_cluster` sessions,
+//! blobs and requests over HTTP, and membership by gossip.
 
 mod api;
 pub mod api_types;

@@ -1,9 +1,9 @@
-//! What this process counts about itself, for `GET /metrics`. Only ever rises; nothing is decided by
-//! it. One node runs in a process, so there is one of each.
+//! Process-wide monotonic counters for `GET /metrics`. No decision depends on them. They are global
+//! because a process runs only one node.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A number that rises.
+/// A monotonic counter.
 #[derive(Debug)]
 pub(crate) struct Counter(AtomicU64);
 
@@ -12,12 +12,10 @@ impl Counter {
         Self(AtomicU64::new(0))
     }
 
-    /// Raises it.
     pub(crate) fn add(&self, amount: u64) {
         self.0.fetch_add(amount, Ordering::Relaxed);
     }
 
-    /// What it has come to.
     pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -27,17 +25,17 @@ impl Counter {
 pub(crate) static UNITS_FINISHED: Counter = Counter::new();
 /// Units that ended without one.
 pub(crate) static UNITS_FAILED: Counter = Counter::new();
-/// Milliseconds that units took.
+/// The total duration of units, in milliseconds.
 pub(crate) static UNIT_MILLIS: Counter = Counter::new();
-/// Checkpoints that came from another node for the next unit of their trial.
+/// Checkpoints fetched from another node for their trial's next unit.
 pub(crate) static HOPS: Counter = Counter::new();
-/// Their bytes.
+/// The bytes of those checkpoints.
 pub(crate) static HOP_BYTES: Counter = Counter::new();
-/// Blobs that came to be stored here too.
+/// Blobs replicated to this node.
 pub(crate) static COPIES: Counter = Counter::new();
-/// Their bytes.
+/// The bytes of those replicas.
 pub(crate) static COPY_BYTES: Counter = Counter::new();
-/// How often this node began to lead.
+/// How often this node became leader.
 pub(crate) static ELECTIONS_WON: Counter = Counter::new();
-/// Answers to HTTP requests, by the first digit of their status.
+/// HTTP responses, indexed by the first digit of their status.
 pub(crate) static HTTP_ANSWERS: [Counter; 6] = [const { Counter::new() }; 6];

@@ -1,5 +1,5 @@
-//! Who is in the cluster, as gossip tells: numbers, names, addresses. A hint, never authority. Nodes
-//! of another cluster with the same secret are not in it.
+//! The cluster's nodes according to gossip: ids, names and addresses. It is a hint, never
+//! authoritative. Nodes of another cluster with the same secret are filtered out.
 
 use crate::cluster::format_of;
 use std::cmp::Reverse;
@@ -17,11 +17,11 @@ use wallaby_links::protocol::Protocols;
 pub(crate) mod keys {
     use wallaby_links::gossip::view;
     pub(crate) const ID: &str = view::NODE_KEY;
-    /// The cluster that the node belongs to, or whose journal it keeps.
+    /// The cluster that the node belongs to, or is bootstrapping.
     pub(crate) const CLUSTER: &str = view::CLUSTER_KEY;
-    /// The cluster that the node's cluster continues.
+    /// The cluster that the node's cluster replaces after a forced recovery.
     pub(crate) const AFTER: &str = view::AFTER_KEY;
-    /// Whom a node without a cluster wants to found one.
+    /// The bootstrap candidate that a node without a cluster backs.
     pub(crate) const BACKS: &str = "backs";
     /// How many entries the node's journal has.
     pub(crate) const STORED: &str = "stored";
@@ -43,7 +43,7 @@ pub(crate) mod keys {
     pub(crate) const CPUS: &str = "cpus";
     pub(crate) const WEB: &str = "web";
     pub(crate) const FOUNDED: &str = view::FOUNDED_KEY;
-    /// What stands under [`FOUNDED`] once the cluster exists.
+    /// The value of [`FOUNDED`] once the cluster is established.
     pub(crate) const YES: &str = view::FOUNDED;
     pub(crate) const ROLE: &str = "role";
     pub(crate) const TERM: &str = "term";
@@ -60,29 +60,29 @@ const REMEMBERED: Duration = Duration::from_secs(600);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Listing {
     pub(crate) member: Member,
-    /// As gossip sees it from here.
+    /// Its liveness according to this node's gossip.
     pub(crate) presence: Presence,
-    /// Since when it is so.
+    /// When its liveness last changed.
     since: Instant,
 }
 
 impl Listing {
-    /// What the node tells under a key.
+    /// The value that the node gossips under `key`.
     pub(crate) fn value(&self, key: &str) -> Option<&str> {
         self.member.values.get(key).map(String::as_str)
     }
 
-    /// A number that the node tells.
+    /// A gossiped value, parsed as a number.
     pub(crate) fn number<T: std::str::FromStr>(&self, key: &str) -> Option<T> {
         self.value(key)?.parse().ok()
     }
 
-    /// Its number in the cluster, once it has one.
+    /// Its node id, once it has gossiped one.
     pub(crate) fn id(&self) -> Option<NodeId> {
         self.number(keys::ID).map(NodeId)
     }
 
-    /// What it tells of clusters.
+    /// Its gossiped cluster membership.
     pub(crate) fn belonging(&self) -> Belonging {
         let cluster = self.value(keys::CLUSTER).and_then(|cluster| cluster.parse().ok());
         match (cluster, self.value(keys::FOUNDED)) {
@@ -92,18 +92,17 @@ impl Listing {
         }
     }
 
-    /// For how long it has been as it is.
+    /// The time since its liveness last changed.
     pub(crate) fn since(&self) -> Duration {
         self.since.elapsed()
     }
 
-    /// Whether it has left for good: nobody waits for a trainer that has been gone for so long.
+    /// Whether it is a non-voter that left so long ago that it is no longer expected back.
     fn is_forgotten(&self) -> bool {
         let votes = matches!(self.value(keys::ROLE), Some("leader" | "voter"));
         self.presence == Presence::Left && !votes && self.since.elapsed() >= REMEMBERED
     }
 
-    /// Which life of the node it is.
     pub(crate) fn life(&self) -> Life {
         Life::new(&self.member.name, self.member.boot)
     }
@@ -128,7 +127,7 @@ fn agreed_with(listing: Option<&Listing>) -> u32 {
     theirs.and_then(|theirs| own.agree(theirs)).unwrap_or(own.oldest)
 }
 
-/// The directory; clones are the same one.
+/// A cheaply cloneable handle to the directory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Directory {
     listings: Arc<RwLock<BTreeMap<String, Listing>>>,
@@ -139,9 +138,9 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// From now on only nodes of this cluster are in it, and those that have none.
+    /// Restricts the directory to nodes of this cluster, and nodes without one.
     pub(crate) fn belong_to(&self, cluster: ClusterId) {
-        // Set once: a node changes its cluster only by another process.
+        // Set once: changing the cluster requires a restart.
         let _ = self.cluster.set(cluster);
     }
 
@@ -157,7 +156,7 @@ impl Directory {
         }
     }
 
-    /// Takes in a change.
+    /// Applies a membership change.
     pub(crate) fn note(&self, change: &Change) {
         let mut listings = self.listings.write().unwrap_or_else(PoisonError::into_inner);
         let mut presence = |name: &String, boot: u64, presence| {
@@ -169,7 +168,7 @@ impl Directory {
         match change {
             Change::Joined(member) => {
                 let known = listings.get(&member.name);
-                // A clock that was set back makes a new life look older than the last one.
+                // If the clock was set back, a new incarnation looks older than the previous one.
                 let over = |known: &Listing| {
                     known.member.boot <= member.boot || known.presence == Presence::Left
                 };
@@ -194,7 +193,8 @@ impl Directory {
         }
     }
 
-    /// A node is there, perhaps in place of one whose address it has: no two processes have one.
+    /// Marks a node as alive. A previous node at the same address must be dead, because two
+    /// processes cannot share one.
     fn note_life(&self, before: Option<&Listing>, member: &Member) {
         let id = |member: &Member| Some(NodeId(member.values.get(keys::ID)?.parse().ok()?));
         let before = before.filter(|before| before.member.address == member.address);
@@ -203,25 +203,25 @@ impl Directory {
         id(member).iter().for_each(|id| _ = dead.remove(id));
     }
 
-    /// The process of a node was found dead.
+    /// Records that a node's process has exited.
     pub(crate) fn note_death(&self, node: NodeId) {
         self.dead.write().unwrap_or_else(PoisonError::into_inner).insert(node);
     }
 
-    /// Whether the process of a node is known to be dead, and another node has its name: its disk is
-    /// lost. Who is only silent may come back.
+    /// Whether a node is known to be dead and another node has its name, which means that its disk
+    /// is lost. A node that is only silent may return.
     pub(crate) fn is_replaced(&self, node: NodeId) -> bool {
         let is_dead = self.dead.read().unwrap_or_else(PoisonError::into_inner).contains(&node);
         is_dead && self.numbered(node).is_none()
     }
 
-    /// Everybody known, also of other clusters.
+    /// All known nodes, including those of other clusters.
     pub(crate) fn everybody(&self) -> Vec<Listing> {
         let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
         listings.values().cloned().collect()
     }
 
-    /// Everybody known, by name.
+    /// All known nodes of this cluster, ordered by name.
     pub(crate) fn all(&self) -> Vec<Listing> {
         let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
         let known = listings.values().filter(|it| !it.is_forgotten() && self.is_ours(it));
@@ -259,13 +259,13 @@ impl Directory {
         format_of(agreed_with(listings.get(&*to.name).filter(|it| it.member.boot == to.boot)))
     }
 
-    /// The node of this name.
+    /// The node with this name.
     pub(crate) fn named(&self, name: &str) -> Option<Listing> {
         let listings = self.listings.read().unwrap_or_else(PoisonError::into_inner);
         listings.get(name).filter(|listing| self.is_ours(listing)).cloned()
     }
 
-    /// The node of this number: of several that claim it, the one that is there, or the newest.
+    /// The node with this id. If several claim it, prefers a live one, then the newest.
     pub(crate) fn numbered(&self, id: NodeId) -> Option<Listing> {
         let mut claiming: Vec<Listing> = self.all();
         claiming.retain(|listing| listing.id() == Some(id));
@@ -273,25 +273,25 @@ impl Directory {
         claiming.into_iter().next()
     }
 
-    /// The node of which this is the current life.
+    /// The node whose current incarnation this is.
     pub(crate) fn living(&self, life: &Life) -> Option<Listing> {
         self.named(&life.name).filter(|listing| listing.member.boot == life.boot)
     }
 
-    /// The addresses of these nodes as far as they are known: those that are there first, since
-    /// one that is not may cost seconds until that shows.
+    /// The known addresses of these nodes, live ones first, because a request to a dead one may
+    /// take seconds to fail.
     pub(crate) fn addresses(&self, nodes: &[NodeId]) -> Vec<String> {
         let known = nodes.iter().filter_map(|node| self.numbered(*node)).collect();
         likely_first(known)
     }
 
-    /// The addresses of everybody who is there, the silent ones last.
+    /// The addresses of all nodes that have not left, suspected ones last.
     pub(crate) fn present(&self) -> Vec<String> {
         let all = self.all().into_iter();
         likely_first(all.filter(|l| l.presence != Presence::Left).collect())
     }
 
-    /// The node that says it leads, in the newest term.
+    /// The node that claims leadership in the highest term.
     pub(crate) fn leader(&self) -> Option<Listing> {
         let leading = self.all().into_iter().filter(|listing| {
             listing.presence != Presence::Left && listing.value(keys::ROLE) == Some("leader")
@@ -300,7 +300,7 @@ impl Directory {
     }
 }
 
-/// Addresses, those of nodes that are heard of first.
+/// The addresses, ordered by liveness.
 fn likely_first(mut listings: Vec<Listing>) -> Vec<String> {
     listings.sort_by_key(|listing| match listing.presence {
         Presence::Alive => 0,

@@ -1,5 +1,5 @@
-//! Faults on demand, for tests of the real program: a model that panics or hangs, a process that
-//! dies in the middle of a unit, units that take their time. None unless asked for.
+//! Fault injection for tests of the real binary: models that panic or hang, processes that die in
+//! mid-unit, and slow units. Disabled by default.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -9,18 +9,17 @@ use wallaby_core::unit::Unit;
 /// Which faults to inject, separated by commas:
 ///
 /// - `panic:TRIAL[:EPOCH]`: the units of this trial panic, from this epoch on if one is given;
-/// - `abort:TRIAL[:EPOCH]`: they end the process;
-/// - `hang:TRIAL[:EPOCH]`: they never come to an end and report no progress, without using the
-///   processor; they cannot be stopped either;
-/// - `delay:MILLIS`: every unit takes so much longer.
+/// - `abort:TRIAL[:EPOCH]`: they abort the process;
+/// - `hang:TRIAL[:EPOCH]`: they block forever, without progress or CPU use, and cannot be stopped;
+/// - `delay:MILLIS`: every unit takes this much longer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Faults(Vec<Fault>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
-    /// Strikes every unit of a trial, from an epoch on.
+    /// Affects every unit of a trial, from an epoch on.
     Trial { trial: u32, epoch: u32, kind: Kind },
-    /// Every unit takes so much longer.
+    /// Delays every unit.
     Delay(Duration),
 }
 
@@ -32,7 +31,7 @@ enum Kind {
     Hang,
 }
 
-/// A fault that is not known.
+/// A fault specification that cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
     "fault {0:?} is unknown, expected panic:TRIAL[:EPOCH], abort:TRIAL[:EPOCH], \
@@ -41,7 +40,7 @@ enum Kind {
 pub struct UnknownFault(String);
 
 impl Faults {
-    /// Lets happen what is to happen to this unit.
+    /// Injects the faults that apply to this unit.
     pub(crate) fn strike(&self, unit: &Unit) {
         for fault in &self.0 {
             match *fault {

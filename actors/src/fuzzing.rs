@@ -1,32 +1,32 @@
-//! What reads bytes of others and is nobody else's business, for the fuzz targets (`fuzz/`). Each
-//! function takes any bytes and asserts what holds for those that it accepts; no part of the
-//! crate's interface.
+//! Entry points for the fuzz targets in `fuzz/`, into private decoders of untrusted bytes. Each
+//! function accepts any input and asserts the invariants of what it decodes. Not part of the
+//! crate's API.
 
 use crate::cluster::fuzzing as letters;
 use wallaby_blobs::exchange::fuzzing as exchange;
 use wallaby_journal::fuzzing as journal;
 
-/// What one node's post tells another's: accepted bytes are those that encoding gives.
+/// A transport envelope: accepted bytes are exactly those that encoding produces.
 pub fn envelope(bytes: &[u8]) {
     letters::envelope(bytes);
 }
 
-/// A letter: what was decoded is what its own bytes decode to.
+/// A message between nodes: decoding its re-encoded bytes gives the same message.
 pub fn letter(bytes: &[u8]) {
     letters::letter(bytes);
 }
 
-/// A call of the journal, of each kind.
+/// A Raft RPC of each kind.
 pub fn call(bytes: &[u8]) {
     journal::call(bytes);
 }
 
-/// The text in a path, a `Range`, and the head of an answer.
+/// A blob path, a `Range` header, and the headers of a response.
 pub fn transfer(text: &str) {
     exchange::transfer(text);
 }
 
-/// Envelopes, letters and calls to begin with, each with the name of its target.
+/// The seed corpus: inputs, each with the name of its fuzz target.
 #[must_use]
 pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     [letters::seeds(), journal::seeds(), exchange::seeds()].concat()

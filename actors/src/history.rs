@@ -1,5 +1,5 @@
-//! The history of a cluster: everything that its journal tells, folded. What a voter answers
-//! questions from, and what a leader begins with. Follows the journal of this node, whoever leads.
+//! The cluster's state, replayed from this node's journal, whichever node is the leader. A voter
+//! serves queries from it, and a new leader starts from it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -10,32 +10,27 @@ use wallaby_core::ids::{Seq, Term};
 use wallaby_core::record::{DecodeError, Entry};
 use wallaby_journal::{Journal, JournalError, News, Record, Useless};
 
-/// Records that are folded at a time; readers come in between.
+/// Records applied per lock acquisition, so that readers are not starved.
 const BATCH: usize = 4096;
 
-/// Why a journal cannot be folded.
+/// Why a journal cannot be replayed.
 #[derive(Debug, Clone, Error)]
 pub enum HistoryError {
-    /// It cannot be read.
+    /// The journal cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// A record is none.
+    /// A record cannot be decoded.
     #[error("{seq} of the journal: {error}")]
-    Record {
-        /// Which one.
-        seq: Seq,
-        /// What is wrong with it.
-        error: DecodeError,
-    },
+    Record { seq: Seq, error: DecodeError },
     /// A record contradicts those before it.
     #[error("the journal is inconsistent: {0}")]
     Contradiction(#[from] CatalogError),
 }
 
-/// The records of one study among those of a journal.
+/// Extracts one study's entries from a journal's records.
 ///
 /// # Errors
-/// The first record that is none, by number.
+/// The first record that cannot be decoded.
 pub fn entries_of(study: StudyId, records: &[Record]) -> Result<Vec<Entry>, HistoryError> {
     let decoded = records.iter().map(decode);
     let of_study = decoded.filter_map(|record| match record {
@@ -50,28 +45,28 @@ fn decode((seq, bytes): &Record) -> Result<ClusterRecord, HistoryError> {
     ClusterRecord::decode(bytes).map_err(|error| HistoryError::Record { seq: *seq, error })
 }
 
-/// What the journal tells.
+/// The state replayed so far.
 #[derive(Default)]
 struct Contents {
     catalog: Catalog,
     superseded: Superseded,
-    /// The number after the last record.
+    /// The sequence number after the last applied record.
     next: u64,
     /// The records of each study, encoded.
     entries: BTreeMap<StudyId, Vec<Arc<[u8]>>>,
 }
 
-/// The history; clones are the same one.
+/// A shared handle to the replayed state.
 #[derive(Clone)]
 pub struct History {
     contents: Arc<RwLock<Contents>>,
-    /// Records of the journal folded so far.
+    /// The number of journal records applied so far.
     folded: watch::Receiver<u64>,
 }
 
 impl History {
-    /// Begins to follow a journal, which ends when the journal is closed or contradicts itself:
-    /// the error is told to `failed`.
+    /// Starts a task that follows the journal until it is closed or cannot be replayed. An error is
+    /// passed to `failed`.
     pub fn follow(journal: Journal, failed: impl FnOnce(HistoryError) + Send + 'static) -> Self {
         let (told, folded) = watch::channel(0);
         let contents = Arc::new(RwLock::new(Contents::default()));
@@ -85,13 +80,13 @@ impl History {
         history
     }
 
-    /// Waits until `records` records are folded; false if that will never be.
+    /// Waits until `records` records are applied. Returns `false` if the history has stopped.
     pub async fn reach(&self, records: u64) -> bool {
         let mut folded = self.folded.clone();
         folded.wait_for(|folded| *folded >= records).await.is_ok()
     }
 
-    /// Tells how many records are folded; changes with every batch.
+    /// Watches the number of applied records, which changes with every batch.
     pub fn folded(&self) -> watch::Receiver<u64> {
         self.folded.clone()
     }
@@ -101,8 +96,8 @@ impl History {
         question(&self.contents.read().unwrap_or_else(PoisonError::into_inner).catalog)
     }
 
-    /// Removes the records from the journal that are of no use any more, if there are enough of them
-    /// and this node leads in this term.
+    /// Compacts the journal: removes obsolete records, if there are enough of them and this node is
+    /// the leader in `term`.
     pub async fn clear(&self, journal: &Journal, term: Term) {
         let Some(useless) = self.change(Contents::take_useless) else { return };
         if let Err(error) = journal.clear(term, useless.clone()).await {
@@ -130,7 +125,7 @@ impl History {
 }
 
 impl Contents {
-    /// What may leave the journal, if there is enough of it.
+    /// Takes the obsolete ranges, if there are enough of them to compact.
     fn take_useless(&mut self) -> Option<Useless> {
         let ranges = self.superseded.take_due()?;
         Some(Useless { ranges, known_at: self.next })
@@ -151,7 +146,7 @@ impl Contents {
     }
 }
 
-/// Takes in some records.
+/// Decodes and applies a batch of records.
 fn fold(records: &[Record], contents: &RwLock<Contents>) -> Result<(), HistoryError> {
     let decode = |record: &Record| Ok((record.0, decode(record)?));
     let decoded = records.iter().map(decode).collect::<Result<Vec<_>, HistoryError>>()?;
@@ -159,7 +154,8 @@ fn fold(records: &[Record], contents: &RwLock<Contents>) -> Result<(), HistoryEr
     decoded.into_iter().try_for_each(|(seq, record)| contents.take(seq, record))
 }
 
-/// Takes in what has come. Readers see no history that is only half there again.
+/// Applies the journal's changes. A full replay is built separately and swapped in, so that readers
+/// never see it partially.
 fn fold_news(news: &News, contents: &RwLock<Contents>) -> Result<(), HistoryError> {
     let fold_all = |contents: &RwLock<Contents>| {
         news.records.chunks(BATCH).try_for_each(|records| fold(records, contents))
@@ -184,7 +180,7 @@ async fn keep_folding(
     loop {
         let news = journal.news(next).await?;
         next = news.next;
-        // A whole journal takes a while; nobody else's heartbeats shall wait for it.
+        // Replaying a whole journal is slow, and must not delay other tasks' heartbeats.
         tokio::task::block_in_place(|| fold_news(&news, contents))?;
         told.send_replace(next.0);
         if *applied.borrow_and_update() > next.0 {

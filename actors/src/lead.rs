@@ -1,4 +1,4 @@
-//! The way to the scheduler, while this node leads.
+//! A handle to the scheduler, which exists while this node is the leader.
 
 use crate::scheduler::{Question, SchedulerMsg};
 use ractor::ActorRef;
@@ -7,33 +7,33 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 use wallaby_core::ids::Term;
 
-/// How long a leader may take to answer.
+/// How long the scheduler may take to respond.
 const ANSWER: Duration = Duration::from_secs(12);
 
-/// Whether this node leads, in which term, and by whom.
+/// This node's term as leader and its scheduler; `None` while it is not the leader.
 #[derive(Clone, Default)]
 pub(crate) struct Lead(Option<(Term, ActorRef<SchedulerMsg>)>);
 
-/// Why a question has no answer.
+/// Why a request to the leader has no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Unanswered {
-    /// Another node leads, or none.
+    /// Another node is the leader, or there is none.
     #[error("this node is not the leader")]
     NotHere,
-    /// It has just stopped leading, and was not asked.
+    /// The leader stepped down before the request was delivered.
     #[error("the leader has just stepped down; try again")]
     SteppedDown,
-    /// It has stopped leading before it answered.
+    /// The leader stepped down after receiving the request, and before responding.
     #[error("the leader stepped down before responding")]
     BrokenOff,
-    /// Too few voters are there to record anything.
+    /// Too few voters are reachable to commit anything.
     #[error("the leader gets no response from the other voters")]
     NoQuorum,
 }
 
 impl Unanswered {
-    /// Whether what was asked for may happen nevertheless: a leader has heard of it, and what it has
-    /// written down becomes durable if more than half of the voters hear of it some time.
+    /// Whether the request may take effect anyway: the leader received it, and what it has appended
+    /// is committed if a quorum ever stores it.
     pub fn may_be_done(self) -> bool {
         matches!(self, Unanswered::BrokenOff | Unanswered::NoQuorum)
     }
@@ -44,27 +44,28 @@ impl Lead {
         Self(Some((term, scheduler)))
     }
 
-    /// The term in which this node leads.
+    /// The term in which this node is the leader.
     pub(crate) fn term(&self) -> Option<Term> {
         self.0.as_ref().map(|(term, _)| *term)
     }
 
-    /// Tells the scheduler something, if there is one. One that has just ended needs to know nothing.
+    /// Sends a message to the scheduler, if there is one. Delivery to one that has just stopped
+    /// does not matter.
     pub(crate) fn tell(&self, message: SchedulerMsg) {
         if let Some((_, scheduler)) = &self.0 {
             let _ = scheduler.cast(message);
         }
     }
 
-    /// Ends the scheduler, and waits until it has.
+    /// Stops the scheduler, and waits for it.
     pub(crate) async fn end(&self) {
         if let Some((_, scheduler)) = &self.0 {
-            // One that has ended already is no error.
+            // It may already have stopped.
             let _ = scheduler.stop_and_wait(None, None).await;
         }
     }
 
-    /// Asks the scheduler.
+    /// Sends a request to the scheduler, and waits for its response.
     pub(crate) async fn ask<T>(
         &self,
         question: impl FnOnce(oneshot::Sender<T>) -> Question,

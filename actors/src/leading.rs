@@ -1,4 +1,4 @@
-//! Has a scheduler run whenever the journal says that this node leads.
+//! Runs a scheduler whenever the journal reports that this node is the leader.
 
 use crate::clock::Clock;
 use crate::directory::Directory;
@@ -17,13 +17,13 @@ use wallaby_core::encoding::encode;
 use wallaby_core::ids::{Digest, Term};
 use wallaby_journal::{Journal, JournalError};
 
-/// How long the other voters may take to confirm a lead.
+/// How long the other voters may take to confirm the leadership.
 const CONFIRM: Duration = Duration::from_secs(2);
 
-/// How long after a lead that did not come about it is tried again.
+/// The delay before retrying after a failure to start the scheduler; also the compaction interval.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// What a node needs to lead.
+/// The task that starts and stops this node's scheduler.
 pub(crate) struct Leading {
     /// The node's name.
     pub(crate) name: String,
@@ -36,12 +36,13 @@ pub(crate) struct Leading {
     pub(crate) directory: Directory,
     pub(crate) supervisor: ActorRef<SupervisorMsg>,
     pub(crate) lead: watch::Receiver<Lead>,
-    /// Whether the journal must tell that the cluster exists before anybody leads it.
+    /// Whether to wait for the cluster's bootstrap record before starting a scheduler.
     pub(crate) must_be_founded: bool,
 }
 
 impl Leading {
-    /// Leads and stops leading, until the journal or the supervisor ends.
+    /// Starts and stops the scheduler as the leadership changes, until the journal or the
+    /// supervisor stops.
     pub(crate) async fn keep(mut self) {
         let mut leadership = self.journal.leadership();
         if self.must_be_founded && !self.exists().await {
@@ -52,8 +53,8 @@ impl Leading {
             let now = leadership.borrow_and_update().clone();
             let wanted = Some(now.term).filter(|_| now.me);
             let leads = self.lead.borrow_and_update().term();
-            // First the earlier scheduler ends: what it still appends would come after what the next
-            // one begins with.
+            // Stop the old scheduler first: its late appends would follow the state that the next
+            // one starts from.
             let next = match leads {
                 Some(_) if leads != wanted => Some(None),
                 None if wanted.is_some() => self.prepare().await.map(|args| Some(Box::new(args))),
@@ -65,7 +66,7 @@ impl Leading {
                     return;
                 }
                 let done = self.lead.wait_for(|lead| lead.term().is_some() == leads);
-                // One that cannot be started has ended the node, or is tried again.
+                // A scheduler that fails to start has either stopped the node, or is retried.
                 let _ = tokio::time::timeout(AGAIN, done).await;
                 continue;
             }
@@ -79,7 +80,7 @@ impl Leading {
         }
     }
 
-    /// Waits until the cluster exists; false if the journal ends before.
+    /// Waits until the cluster is bootstrapped. Returns `false` if the journal stops first.
     async fn exists(&self) -> bool {
         let mut folded = self.history.folded();
         while !self.history.read(|catalog| catalog.members().cluster.is_some()) {
@@ -90,7 +91,7 @@ impl Leading {
         true
     }
 
-    /// Has what is of no use removed from the journal, aside: the voters may be slow to agree.
+    /// Compacts the journal in a background task, because the voters may be slow to agree.
     fn clear(&self, term: Term, clearing: &mut Option<JoinHandle<()>>) {
         if clearing.as_ref().is_none_or(JoinHandle::is_finished) {
             let (journal, history) = (self.journal.clone(), self.history.clone());
@@ -98,7 +99,7 @@ impl Leading {
         }
     }
 
-    /// What a scheduler begins with, once the lead is confirmed and everything recorded is folded.
+    /// The scheduler's arguments, once the leadership is confirmed and all records are applied.
     async fn prepare(&self) -> Option<SchedulerArgs> {
         let settled = self.settle().await;
         let (term, records) = settled
@@ -119,13 +120,13 @@ impl Leading {
         })
     }
 
-    /// The term in which this node leads, and how many records there are to begin with. Whatever
-    /// an earlier leader of this very term has still under way comes before the record that is
-    /// written here, or not at all.
+    /// Confirms the leadership and commits a barrier record. Returns the term and the number of
+    /// records to start from. Any append still in flight from an earlier scheduler of this term is
+    /// committed before the barrier, or never.
     async fn settle(&self) -> Result<(Term, u64), JournalError> {
         let term = self.journal.confirm_lead(CONFIRM).await?;
         let node = self.journal.node();
-        // Whoever had this name before has had it since then.
+        // If the name is unchanged, keep its original timestamp.
         let known = self.history.read(|catalog| catalog.members().named(node).cloned());
         let known = known.filter(|known| known.name == self.name).map(|known| known.since);
         let (name, at) = (self.name.clone(), known.unwrap_or_else(|| Clock::start().now()));

@@ -1,9 +1,9 @@
-//! The acting half of Wallaby: a node of the cluster as actors.
+//! The side of Wallaby that performs I/O: a cluster node, as actors.
 //!
-//! Every node has a *supervisor*, the root of what runs there: *trainers*, each of which owns a
-//! slot, and on the node that leads the *scheduler*. They carry out what core's state machines
-//! decide; no handler decides or blocks. [`node`] is a node alone, [`cluster`] one among others. See
-//! `ARCHITECTURE.md`.
+//! Every node has a *supervisor*, the root of its actor tree. Below it are the *trainers*, one per
+//! slot, and on the leader the *scheduler*. They execute what core's state machines decide; no
+//! handler decides or blocks. [`node`] is a standalone node, and [`cluster`] a member of a cluster.
+//! See `ARCHITECTURE.md`.
 
 mod assembly;
 pub mod clock;

@@ -1,4 +1,4 @@
-//! What programs of users have printed on this node: a folder for each study, in it a file for each trial.
+//! The output of users' programs on this node: one folder per study, with one file per trial.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -7,13 +7,14 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::TrialId;
 
-/// Of so many studies they are kept.
+/// Logs are kept for this many studies.
 const STUDIES_MAX: usize = 32;
 
-/// So much is read at a time.
+/// The maximum size of one read.
 const READ_BYTES: u64 = 1 << 20;
 
-/// The folder of a study of a cluster, beside the blobs. Those of the oldest studies are removed.
+/// The log folder of a cluster study, beside the blobs. Also removes the logs of the oldest
+/// studies.
 pub(crate) fn folder_of(blobs: &BlobStore, study: StudyId) -> PathBuf {
     let logs = logs(blobs);
     let names = fs::read_dir(&logs).into_iter().flatten().flatten();
@@ -22,7 +23,7 @@ pub(crate) fn folder_of(blobs: &BlobStore, study: StudyId) -> PathBuf {
     numbers.sort_unstable();
     let kept = numbers.len().min(STUDIES_MAX - 1);
     for old in &numbers[..numbers.len() - kept] {
-        // What cannot be removed is tried again with the next study.
+        // A failed removal is retried with the next study.
         let _ = fs::remove_dir_all(logs.join(old.to_string()));
     }
     logs.join(study.0.to_string())
@@ -32,15 +33,15 @@ fn logs(blobs: &BlobStore) -> PathBuf {
     blobs.folder().with_file_name("logs")
 }
 
-/// The file of a trial in the folder of its study.
+/// The path of a trial's log in its study's folder.
 pub(crate) fn file_of(folder: &Path, trial: TrialId) -> PathBuf {
     folder.join(format!("trial-{}.txt", trial.0))
 }
 
-/// What a trial has printed here from this byte on, or as much of it as is read at a time.
+/// A trial's output on this node from the byte offset `after`, up to [`READ_BYTES`].
 ///
 /// # Errors
-/// It has printed nothing here.
+/// The trial has no log on this node.
 pub(crate) fn read(
     blobs: &BlobStore,
     study: StudyId,

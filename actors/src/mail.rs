@@ -1,4 +1,4 @@
-//! The way of letters between supervisors and schedulers, on one node or on several.
+//! The transport of messages between supervisors and schedulers, within one node or across nodes.
 
 use crate::lead::Lead;
 use crate::scheduler::SchedulerMsg;
@@ -9,16 +9,16 @@ use tokio::sync::watch;
 use wallaby_core::cluster::node::NodeEvent;
 use wallaby_core::cluster::{Letter, Life, News};
 
-/// Where letters go.
+/// Sends messages to nodes.
 pub(crate) trait Mail: Send + Sync + 'static {
-    /// Sends a letter to a life of a node; false if it was not sent.
+    /// Sends a message to an incarnation of a node. Returns `false` if it was not sent.
     fn send(&self, to: &Life, letter: &Letter) -> bool;
 
-    /// Whether there is a way to a life of a node at this moment.
+    /// Whether this incarnation of a node is currently reachable.
     fn reaches(&self, to: &Life) -> bool;
 }
 
-/// Gives a letter to whom it is for; false if the node has ended.
+/// Routes a message to the local supervisor or scheduler. Returns `false` if the node has stopped.
 pub(crate) fn deliver(
     letter: Letter,
     from: Life,
@@ -27,7 +27,7 @@ pub(crate) fn deliver(
     mail: &dyn Mail,
 ) -> bool {
     match letter {
-        // Here and not by the supervisor, which may be at something that takes its time.
+        // Answer heartbeats here, because the supervisor may be busy with something slow.
         Letter::Beat(term, number) => {
             mail.send(&from, &Letter::News(term, News::Beat(number)));
         }
@@ -35,13 +35,13 @@ pub(crate) fn deliver(
             let event = NodeEvent::Ordered { from, term, order };
             return supervisor.cast(SupervisorMsg::Happened(event)).is_ok();
         }
-        // Without a leader here the news is of an earlier time.
+        // If this node is not the leader, the message is stale and is dropped.
         Letter::News(term, news) => lead.tell(SchedulerMsg::News { from, term, news }),
     }
     true
 }
 
-/// The mail of a node that is alone: all letters are its own.
+/// The transport of a standalone node, which only sends messages to itself.
 pub(crate) struct Alone {
     pub(crate) me: Life,
     pub(crate) supervisor: OnceLock<ActorRef<SupervisorMsg>>,

@@ -1,5 +1,5 @@
-//! A cluster of one node, in this process alone: the same journal, scheduler, supervisor and
-//! trainers as anywhere, without a port, a secret or others to talk to.
+//! A standalone, in-process cluster of one node: the same journal, scheduler, supervisor and
+//! trainers as any node, without a port, a secret or peers.
 
 use crate::assembly::{Assembly, AssemblyArgs, Worker, WorkerArgs};
 use crate::directory::own_protocols;
@@ -28,13 +28,12 @@ use wallaby_core::study::Phase;
 use wallaby_journal::{Journal, JournalError};
 use wallaby_links::gossip::{Change, Member};
 
-/// What the node is called.
 const NAME: &str = "local";
 
-/// How long the last orders may take, such as the removal of checkpoints that nobody needs.
+/// How long the last commands may take at shutdown, such as removing unneeded checkpoints.
 const LAST_ORDERS: Duration = Duration::from_secs(10);
 
-/// What a node is started from.
+/// The arguments for starting a node.
 pub struct NodeArgs {
     /// Number of slots: units that run at the same time.
     pub slots: u32,
@@ -44,27 +43,27 @@ pub struct NodeArgs {
     pub journal: Journal,
     /// Its partitions and checkpoints.
     pub blobs: Arc<BlobStore>,
-    /// The folder in which trainers note what they run.
+    /// The folder in which trainers record their running units.
     pub running: PathBuf,
-    /// Makes what the units of a study work with.
+    /// Creates the executor of a study's units.
     pub make_bench: Arc<MakeBench>,
-    /// What it offers to users' programs; `None` if it runs none.
+    /// The resources for users' programs; `None` if it runs none.
     pub capacity: Option<Capacity>,
 }
 
-/// Why a node cannot go on.
+/// Why a node cannot continue.
 #[derive(Debug, Error)]
 pub enum NodeError {
-    /// The journal takes no more records.
+    /// The journal accepts no more records.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// Only another process gets rid of the threads of units that hang.
+    /// Too many units have hung; only a new process gets rid of their threads.
     #[error("more units have hung than there are slots: the study must resume in another process")]
     WornOut,
-    /// Nobody answers.
+    /// The scheduler did not respond.
     #[error(transparent)]
     Unanswered(#[from] Unanswered),
-    /// There is another study of this name.
+    /// A different study with this name exists.
     #[error("a different study named {0:?} exists: its study file, seed or data differs")]
     NameTaken(String),
     /// Data that the study needs is missing.
@@ -83,7 +82,7 @@ pub struct Node {
     failed: mpsc::Receiver<NodeError>,
 }
 
-/// The studies of a node: what has become of them, and the way to steer them.
+/// A handle for querying and controlling a node's studies.
 #[derive(Clone)]
 pub struct Studies {
     journal: Journal,
@@ -92,10 +91,10 @@ pub struct Studies {
 }
 
 impl Node {
-    /// Starts a node. Studies under way go on as soon as it leads, which is at once.
+    /// Starts a node. It becomes the leader at once, and resumes its unfinished studies.
     ///
     /// # Errors
-    /// [`NodeError::Died`]: an actor or a folder refuses.
+    /// [`NodeError::Died`] if an actor cannot start or a folder cannot be opened.
     pub async fn start(args: NodeArgs) -> Result<Self, NodeError> {
         let (fail, failed) = mpsc::channel(1);
         let (told_lead, lead) = watch::channel(Lead::default());
@@ -155,12 +154,12 @@ impl Node {
         Ok(Self { supervisor, activity, studies, failed })
     }
 
-    /// Its studies.
+    /// A handle to its studies.
     pub fn studies(&self) -> Studies {
         self.studies.clone()
     }
 
-    /// Waits until the node cannot go on, and says why.
+    /// Waits until the node fails, and returns the cause.
     pub async fn failed(&mut self) -> NodeError {
         tokio::select! {
             Some(error) = self.failed.recv() => error,
@@ -172,7 +171,7 @@ impl Node {
         }
     }
 
-    /// Ends the node, after what it was ordered to do. Its journal stays open.
+    /// Stops the node after its pending commands. The journal stays open.
     pub async fn stop(self) {
         let lead = self.studies.lead.borrow().clone();
         if lead.ask(Question::Settle).await.is_ok() {
@@ -184,15 +183,15 @@ impl Node {
 }
 
 impl Studies {
-    /// Everything that its journal tells.
+    /// The state replayed from its journal.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// Begins a study whose data is in the store, or finds it if it has begun.
+    /// Starts a study whose data is in the store, or returns its id if it already exists.
     ///
     /// # Errors
-    /// There is another one of this name, its data is missing, or the node has failed.
+    /// A different study has this name, its data is missing, or the node has failed.
     pub async fn submit(&self, creation: Creation) -> Result<StudyId, NodeError> {
         let name = creation.spec.name.clone();
         let question = |answer| {
@@ -208,8 +207,8 @@ impl Studies {
         }
     }
 
-    /// Has a study pause, resume or end; false if it is over. Once this returns, the history tells of
-    /// it.
+    /// Sends a study an event, such as pause, resume or cancel. Returns `false` if the study has
+    /// ended. On return, the history reflects the event.
     ///
     /// # Errors
     /// The node has failed.
@@ -220,14 +219,14 @@ impl Studies {
         Ok(open)
     }
 
-    /// Waits until the history tells of everything that is recorded.
+    /// Waits until the history has applied every committed record.
     async fn catch_up(&self) {
         let applied = *self.journal.applied().borrow();
-        // A history that ends ends the node.
+        // If the history has stopped, the node fails anyway.
         self.history.reach(applied).await;
     }
 
-    /// Has a study pause, and waits until its units are done.
+    /// Pauses a study, and waits until its running units have finished.
     ///
     /// # Errors
     /// The node has failed.
@@ -250,7 +249,7 @@ impl Studies {
         Ok(())
     }
 
-    /// The units under way, each with its study and the moment at which it was assigned.
+    /// The running units, each with its study and the time of its assignment.
     ///
     /// # Errors
     /// The node has failed.
@@ -264,11 +263,11 @@ impl Studies {
     ) -> Result<T, NodeError> {
         let mut lead = self.lead.clone();
         loop {
-            // It leads as soon as its journal is read, unless that fails, which `failed` tells.
+            // The node becomes leader once its journal is read. If that fails, `failed` reports it.
             let leads = lead.wait_for(|lead| lead.term().is_some()).await;
             let now = leads.map_err(|_| died("its supervisor died"))?.clone();
             match now.ask(&question).await {
-                // A scheduler that dies is replaced.
+                // A scheduler that dies is restarted, so retry with the next one.
                 Err(Unanswered::SteppedDown | Unanswered::BrokenOff) => {
                     lead.changed().await.map_err(|_| died("its supervisor died"))?;
                 }

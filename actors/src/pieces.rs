@@ -1,4 +1,4 @@
-//! What comes out of a channel, as the body of an answer.
+//! An HTTP body that streams from a channel.
 
 use bytes::Bytes;
 use http_body::{Body, Frame};
@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc::Receiver;
 
-/// Ends when nobody can send any more.
+/// A body that ends when all senders are dropped.
 #[derive(Debug)]
 pub struct Pieces<E>(pub Receiver<Result<Bytes, E>>);
 

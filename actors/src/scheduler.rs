@@ -1,5 +1,5 @@
-//! The scheduler: runs on the node that leads, as the hands of core's [`Leader`]. Turns letters,
-//! gossip and questions into events and carries out the commands; decides nothing itself.
+//! The scheduler: the actor on the leader that drives core's [`Leader`]. It turns messages, gossip
+//! and requests into events and executes the resulting commands; it decides nothing itself.
 
 mod appender;
 mod questions;
@@ -23,30 +23,30 @@ use wallaby_core::cluster::{ClusterEvent, Leader, LeaderCommand, Letter, Life, N
 use wallaby_core::ids::{Digest, Moment, Term};
 use wallaby_journal::{Journal, JournalError, Leadership};
 
-/// How often the leader looks at the nodes; it says itself when else it wants to be woken.
+/// The longest time between two polls of the nodes. The leader requests earlier wake-ups itself.
 const LOOK_MILLIS: u64 = 1_000;
 
-/// What the scheduler is told.
+/// The scheduler's mailbox messages.
 pub(crate) enum SchedulerMsg {
-    /// A node writes.
+    /// A message from a node.
     News { from: Life, term: Term, news: News },
-    /// Something has changed about the nodes that gossip and sessions know of.
+    /// Gossip or sessions have new information about the nodes.
     Look,
-    /// A node refuses connections: its process is gone.
+    /// A node refuses connections, so its process has exited.
     Gone(Life),
     /// The journal is durable up to this batch.
     Durable(Ticket),
-    /// The journal takes no more of this leader's records.
+    /// The journal accepts no more of this leader's records.
     Failed(JournalError),
-    /// Somebody asks.
+    /// A client request.
     Asked(Question),
-    /// It is this moment, at which the leader wanted to be woken.
+    /// The timer that was set for this time has fired.
     Wake(Moment),
 }
 
 impl ractor::Message for SchedulerMsg {}
 
-/// What a scheduler is made from.
+/// The arguments for starting a scheduler.
 pub(crate) struct SchedulerArgs {
     pub(crate) term: Term,
     pub(crate) numerics: Digest,
@@ -63,21 +63,21 @@ pub(crate) struct SchedulerState {
     leader: Leader,
     log: DebugLog,
     clock: Clock,
-    /// When it began to lead.
+    /// When this node became the leader.
     began: Instant,
     appender: Appending,
     mail: Arc<dyn Mail>,
     directory: Directory,
     leadership: watch::Receiver<Leadership>,
-    /// Letters that could not be sent yet.
+    /// Messages that could not be sent yet.
     unsent: Vec<(Life, Letter)>,
-    /// Questions that wait until all nodes have reported.
+    /// Requests deferred until all nodes have reported.
     early: Vec<Question>,
-    /// Who asks what is being answered.
+    /// The author of the request that is being handled.
     author: Option<Author>,
-    /// Answers that wait until a batch is durable.
+    /// Replies that wait until a batch is durable.
     waiting: Vec<(Ticket, Box<dyn FnOnce() + Send>)>,
-    /// When it will be woken next.
+    /// The time of the next scheduled wake-up.
     wakes: Option<Moment>,
 }
 
@@ -158,18 +158,18 @@ impl Actor for Scheduler {
             SchedulerMsg::Gone(life) => state.gone(now, &life),
             SchedulerMsg::Durable(ticket) => {
                 state.take(ClusterEvent::Durable(ticket));
-                // First the orders: whoever has the answer may end the node.
+                // Send the commands first: a client that has its reply may stop the node.
                 state.obey();
                 state.answer_up_to(ticket);
             }
             SchedulerMsg::Failed(error) => {
-                // Somebody else leads, or nobody: whoever does has everything that was durable.
+                // The next leader, if there is one, has everything that was durable.
                 tracing::warn!(%error, "this node is no longer the leader");
                 myself.stop(Some(error.to_string()));
                 return Ok(());
             }
             SchedulerMsg::Asked(question) => state.asked(question),
-            // One that came before another was wanted sooner.
+            // A stale timer, superseded by an earlier wake-up.
             SchedulerMsg::Wake(at) if state.wakes != Some(at) => return Ok(()),
             SchedulerMsg::Wake(_) => {
                 state.wakes = None;
@@ -208,11 +208,11 @@ impl SchedulerState {
             self.log.leader_command(&command);
             match command {
                 LeaderCommand::Append { ticket, records } => {
-                    // The appender ends after a failure, which it has told.
+                    // The appender exits after a failure, which it has already reported.
                     let _ = self.appender.batches.send(Batch { ticket, records });
                 }
                 LeaderCommand::Send(to, letter) => {
-                    // In order: what comes after one that could not be sent waits behind it.
+                    // Preserve the order per recipient: queue behind an earlier unsent message.
                     let waits = self.unsent.iter().any(|(other, _)| *other == to);
                     if waits || !self.mail.send(&to, &letter) {
                         self.unsent.push((to, letter));
@@ -222,19 +222,19 @@ impl SchedulerState {
         }
     }
 
-    /// Has the leader woken when it wants to be, and in a second at the latest.
+    /// Schedules the next wake-up: when the leader requests it, and in one second at the latest.
     fn set_alarm(&mut self, myself: &ActorRef<SchedulerMsg>, now: Moment) {
         let latest = Moment(now.0 + LOOK_MILLIS);
         let wanted = self.leader.wake_at().map_or(latest, |at| at.min(latest).max(now));
         if self.wakes.is_none_or(|wakes| wanted < wakes) {
             self.wakes = Some(wanted);
-            // A moment is a whole millisecond, which must have passed.
+            // Timestamps are whole milliseconds; add one, so that the time has surely passed.
             let wait = Duration::from_millis(wanted.millis_since(now) + 1);
             myself.send_after(wait, move || SchedulerMsg::Wake(wanted));
         }
     }
 
-    /// Sends what could not be sent before, unless its node has left.
+    /// Retries the unsent messages, and drops those to nodes that have left.
     fn send_again(&mut self) {
         let mut stuck: BTreeSet<Life> = BTreeSet::new();
         for (to, letter) in std::mem::take(&mut self.unsent) {
@@ -246,7 +246,8 @@ impl SchedulerState {
         }
     }
 
-    /// Shows the leader what gossip and sessions say of the nodes, and the journal of the voters.
+    /// Passes the leader the nodes' state from gossip and sessions, and the voters from the
+    /// journal.
     fn look_around(&mut self, now: Moment) {
         if self.leadership.has_changed().unwrap_or(false) {
             let voters = self.leadership.borrow_and_update().voters.iter().copied().collect();

@@ -1,6 +1,6 @@
-//! The supervisor: root of a node. Starts, replaces and ends what runs there: the trainers, and the
-//! scheduler while this node leads. Carries out what the node decides ([`Node`]), and decides
-//! nothing itself.
+//! The supervisor: the root actor of a node. It starts, restarts and stops the trainers, and the
+//! scheduler while this node is the leader. It executes the commands of core's [`Node`], and
+//! decides nothing itself.
 
 use crate::clock::Clock;
 use crate::counters::{COPIES, COPY_BYTES, Counter, ELECTIONS_WON, HOP_BYTES, HOPS};
@@ -28,30 +28,30 @@ use wallaby_core::ids::{Digest, NodeId, SlotId, Term};
 use wallaby_core::unit::Failure;
 use wallaby_executor::Progress;
 
-/// How often the node hears that time passes.
+/// The interval of the node's timer ticks.
 const BEAT: Duration = Duration::from_secs(1);
 
-/// More deaths of actors than this within [`DEATHS_WITHIN`] end the node.
+/// The node stops if more actors than this crash within [`DEATHS_WITHIN`].
 const DEATHS_MAX: usize = 10;
 
-/// Deaths longer ago than this are forgotten.
+/// The sliding window over which crashes are counted.
 const DEATHS_WITHIN: Duration = Duration::from_secs(3600);
 
-/// What the supervisor is told.
+/// The supervisor's mailbox messages.
 pub(crate) enum SupervisorMsg {
-    /// Something that the node decides about.
+    /// An event for the node's state machine.
     Happened(NodeEvent),
-    /// What a unit needs is here, or is not to be had.
+    /// A unit's executor and input checkpoint are ready, or could not be obtained.
     Prepared(StudyId, Try, Result<Arc<Workbench>, Failure>),
-    /// This node leads from now on, or does not any more.
+    /// This node has become the leader (`Some`), or has lost the leadership (`None`).
     Lead(Option<Box<SchedulerArgs>>),
-    /// Time passes.
+    /// A timer tick.
     Beat,
 }
 
 impl ractor::Message for SupervisorMsg {}
 
-/// What a supervisor is made from.
+/// The arguments for starting a supervisor.
 pub(crate) struct SupervisorArgs {
     pub(crate) about: About,
     pub(crate) mail: Arc<dyn Mail>,
@@ -61,44 +61,44 @@ pub(crate) struct SupervisorArgs {
     pub(crate) workbenches: Workbenches,
     /// The folders and S3 prefixes that this node may read shards from.
     pub(crate) data_roots: Option<Arc<dyn ShardReader>>,
-    /// Where trainers note what they run, and what was under way when the last process died.
+    /// The trainers' crash markers, and the units that were running when the previous process died.
     pub(crate) notes: (UnitNotes, Vec<(StudyId, Try)>),
-    /// Tells others what this node does.
+    /// Publishes this node's status.
     pub(crate) activity: watch::Sender<Activity>,
-    /// Tells others that this node leads.
+    /// Publishes the handle to the scheduler while this node is the leader.
     pub(crate) lead: watch::Sender<Lead>,
 }
 
-/// What a node does, for others to see.
+/// A node's published status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Activity {
-    /// Slots that have something to do.
+    /// The number of busy slots.
     pub(crate) running: usize,
-    /// The node wants to leave.
+    /// The node is draining.
     pub(crate) draining: bool,
     /// Its last checkpoint could not be stored.
     pub(crate) full: bool,
-    /// The leader lets it go.
+    /// The leader has released the node from the cluster.
     pub(crate) dismissed: bool,
-    /// As many units hang as there are slots: only another process gets rid of their threads.
+    /// More units have hung than there are slots; only a new process gets rid of their threads.
     pub(crate) worn_out: bool,
-    /// Its actors die too often.
+    /// Set if its actors crash too often, with the latest cause.
     pub(crate) broken: Option<String>,
 }
 
-/// How a node comes to its end.
+/// Why a node must stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The leader lets it go.
+    /// The leader has released it from the cluster.
     Dismissed,
-    /// Only another process gets rid of the threads of units that hang.
+    /// Too many units have hung; only a new process gets rid of their threads.
     WornOut,
-    /// Its actors die too often.
+    /// Its actors crash too often.
     Broken(String),
 }
 
 impl Activity {
-    /// Waits until the node has come to its end.
+    /// Waits until the node must stop, and returns the reason.
     pub(crate) async fn end(activity: &mut watch::Receiver<Activity>) -> End {
         let over = |now: &Activity| now.dismissed || now.worn_out || now.broken.is_some();
         match activity.wait_for(over).await {
@@ -116,11 +116,11 @@ pub(crate) struct SupervisorState {
     log: DebugLog,
     clock: Clock,
     trainers: BTreeMap<SlotId, ActorRef<TrainerMsg>>,
-    /// What the slots run tells how far it is.
+    /// Progress of the unit on each slot.
     progress: BTreeMap<SlotId, Arc<Progress>>,
-    /// What units that wait for their slot will work with.
+    /// The executors of prepared units that are waiting for their slot.
     prepared: BTreeMap<(SlotId, StudyId), Arc<Workbench>>,
-    /// Units that were given up and may still be computed.
+    /// The number of hung units that were abandoned, whose threads may still be running.
     abandoned: u32,
     deaths: VecDeque<Instant>,
     scheduler: Option<ActorId>,
@@ -179,7 +179,7 @@ impl Actor for Supervisor {
                 let done = state.progress.iter();
                 let done = done.map(|(slot, progress)| (*slot, progress.pulse() as u64)).collect();
                 state.take(NodeEvent::Beat(done));
-                // Not an interval: after a standstill one beat is enough.
+                // Not an interval timer: after a suspension, one tick is enough.
                 myself.send_after(BEAT, || SupervisorMsg::Beat);
             }
         }
@@ -203,7 +203,7 @@ impl Actor for Supervisor {
             state.scheduler = None;
             state.args.lead.send_replace(Lead::default());
         } else if slot.is_none() {
-            // One that was replaced before it ended.
+            // An actor that had already been replaced.
             return Ok(());
         }
         let why = why.or_else(|| slot.map(|_| "it ended".to_owned()));
@@ -237,7 +237,7 @@ impl SupervisorState {
         Ok(())
     }
 
-    /// An actor has died; whether that happens so often that the node is of no use.
+    /// Records an actor's crash. Returns whether crashes are so frequent that the node must stop.
     fn dies_too_often(&mut self, why: &str) -> bool {
         tracing::error!(why, "an actor died");
         self.deaths.push_back(Instant::now());
@@ -252,7 +252,7 @@ impl SupervisorState {
         too_often
     }
 
-    /// Ends the scheduler that runs here, and starts the next one if this node leads.
+    /// Stops the current scheduler, and starts a new one if this node is the leader.
     async fn lead(
         &mut self,
         myself: &ActorRef<SupervisorMsg>,
@@ -277,7 +277,7 @@ impl SupervisorState {
         Ok(())
     }
 
-    /// Carries out what the node wants.
+    /// Executes the node's pending commands.
     async fn obey(&mut self, myself: &ActorRef<SupervisorMsg>) -> Result<(), ActorProcessingErr> {
         while let Some(command) = self.node.poll() {
             self.log.node_command(&command);
@@ -297,7 +297,8 @@ impl SupervisorState {
                     self.copy(myself.clone(), blob, &sources, durable);
                 }
                 NodeCommand::Download(blob, origin) => self.download(myself.clone(), blob, origin),
-                // In order: the next one may start from it.
+                // Block, so that the removal is ordered before the next command, which may use this
+                // blob.
                 NodeCommand::Remove(blob, stamp) => {
                     let blobs = &self.args.blobs;
                     let removed = tokio::task::block_in_place(|| blobs.remove_up_to(&blob, stamp));
@@ -307,7 +308,7 @@ impl SupervisorState {
                 }
                 NodeCommand::List(term) => self.list(myself.clone(), term),
                 NodeCommand::Send(to, letter) => {
-                    // What is lost on the way is told again, or asked for by the next leader.
+                    // A lost message is resent later, or requested by the next leader.
                     self.args.mail.send(&to, &letter);
                 }
                 NodeCommand::Leave => {
@@ -319,7 +320,7 @@ impl SupervisorState {
         Ok(())
     }
 
-    /// Gets what a unit needs, outside the mailbox.
+    /// Gets a unit's executor and input checkpoint in a background task.
     fn prepare(
         &self,
         myself: ActorRef<SupervisorMsg>,
@@ -338,7 +339,8 @@ impl SupervisorState {
                     let fetched = exchange.fetch(state, &sources, false).await;
                     count_moved(&fetched, &HOPS, &HOP_BYTES);
                     let failed = fetched.as_ref().err().map(|error| unusable(state, error));
-                    // Also what was here: the leader may not know, and have ordered it away.
+                    // Report a blob that was already here too: the leader may not know, and may
+                    // have ordered its removal.
                     if let Ok(fetched) = fetched {
                         let copied = NodeEvent::Copied(state, copied(&blobs, state, Ok(fetched)));
                         let _ = myself.cast(SupervisorMsg::Happened(copied));
@@ -346,7 +348,7 @@ impl SupervisorState {
                     failed.map_or(bench, Err)
                 }
             };
-            // The node may have ended meanwhile.
+            // The node may have stopped meanwhile.
             let _ = myself.cast(SupervisorMsg::Prepared(study, attempt, outcome));
         });
     }
@@ -361,14 +363,14 @@ impl SupervisorState {
         let progress = Arc::new(Progress::default());
         self.progress.insert(slot, Arc::clone(&progress));
         if let Some(trainer) = self.trainers.get(&slot) {
-            // One that has just died is replaced, and its unit given back.
+            // If the trainer has just died, it is replaced and its unit is reported as lost.
             let _ = trainer.cast(TrainerMsg::Run(Job { study, start, bench, progress }));
         }
         Ok(())
     }
 
-    /// Gives a trainer up whose unit hangs. A thread cannot be ended from outside, so it stays, and
-    /// may take a core; with as many of them as slots the node is of no use.
+    /// Replaces a trainer whose unit hangs. A thread cannot be killed, so it remains and may occupy
+    /// a core. Once there are more of them than slots, the node must stop.
     async fn abandon(
         &mut self,
         myself: &ActorRef<SupervisorMsg>,
@@ -431,7 +433,7 @@ impl SupervisorState {
         });
     }
 
-    /// Lists the blobs of this node, where that may take its time.
+    /// Lists this node's blobs on a blocking thread.
     fn list(&self, myself: ActorRef<SupervisorMsg>, term: Term) {
         let blobs = Arc::clone(&self.args.blobs);
         tokio::task::spawn_blocking(move || {
@@ -466,8 +468,8 @@ fn count_moved(outcome: &Result<Fetched, FetchError>, number: &Counter, bytes: &
     }
 }
 
-/// What to tell of a blob that was wanted. What was here already is wanted anew: an order to remove
-/// it may be on its way.
+/// The report for a requested blob. One that was already here gets a new stamp, because a command
+/// to remove it may be in flight.
 fn copied(
     blobs: &BlobStore,
     blob: Digest,
@@ -481,7 +483,7 @@ fn copied(
         .ok_or_else(|| "it was removed immediately".to_owned())
 }
 
-/// What it means for a unit that its state cannot be had.
+/// The failure of a unit whose input checkpoint cannot be fetched.
 fn unusable(state: Digest, error: &FetchError) -> Failure {
     if error.is_full() {
         return Failure::StorageFull(error.to_string());

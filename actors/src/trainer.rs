@@ -1,5 +1,5 @@
-//! The trainer: owns one slot. The units themselves run on a thread of its own, so that its mailbox
-//! never waits for a computation; which one runs when is decided by its node.
+//! The trainer: the actor that owns one slot. Units run on its own thread, so that its mailbox
+//! never waits for a computation. Its node decides which unit runs when.
 
 use crate::counters::{UNIT_MILLIS, UNITS_FAILED, UNITS_FINISHED};
 use crate::supervisor::SupervisorMsg;
@@ -17,42 +17,40 @@ use wallaby_core::engine::{Event, Start};
 use wallaby_core::unit::Failure;
 use wallaby_executor::Progress;
 
-/// How the threads of trainers are called, before the number of their slot.
+/// The name prefix of trainer threads, which is followed by the slot index.
 const THREAD_NAME: &str = "trainer-";
 
 /// A unit to run.
 pub(crate) struct Job {
-    /// Of which study.
     pub(crate) study: StudyId,
-    /// The order.
+    /// The command that describes the unit.
     pub(crate) start: Box<Start>,
-    /// What the study's units work with.
+    /// The executor of the study's units.
     pub(crate) bench: Arc<Workbench>,
-    /// Where it tells how far it is, and hears that it is to stop.
+    /// Reports the unit's progress, and signals it to stop.
     pub(crate) progress: Arc<Progress>,
 }
 
-/// What a trainer's thread does, in order.
+/// The commands that a trainer's thread executes, in order.
 pub(crate) enum TrainerMsg {
     Run(Job),
-    /// End the process that the last unit has left in the slot.
+    /// Terminate the process that the last unit left in the slot.
     Vacate,
 }
 
 impl ractor::Message for TrainerMsg {}
 
-/// What a trainer is made from.
+/// The arguments for starting a trainer.
 pub(crate) struct TrainerArgs {
-    /// Its slot.
     pub(crate) slot: u32,
-    /// Where it notes what it runs.
+    /// Where it writes its crash markers.
     pub(crate) notes: UnitNotes,
-    /// Who is told of results.
+    /// Receives the results.
     pub(crate) supervisor: ActorRef<SupervisorMsg>,
 }
 
-/// The actor that owns a slot. Its state is the way to its thread, which ends with it, or with the
-/// unit that it computes then.
+/// The actor that owns a slot. Its state is the channel to its thread, which exits when the actor
+/// has stopped and the current unit has finished.
 pub(crate) struct Trainer;
 
 impl Actor for Trainer {
@@ -81,7 +79,7 @@ impl Actor for Trainer {
     }
 }
 
-/// The thread of a trainer: one unit after the other until the trainer is gone.
+/// A trainer's thread: runs units one at a time until the trainer stops.
 fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<TrainerMsg>) {
     // Keeps the unpacked project of a waiting process alive.
     let mut resident: Option<Arc<Workbench>> = None;
@@ -134,7 +132,7 @@ pub fn quiet_panics_of_trainers() {
     }));
 }
 
-/// The message of a panic, and where it happened.
+/// The message and location of a panic.
 fn words(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());

@@ -1,10 +1,10 @@
-//! Notes of what runs at this moment, in files that outlive the process: a unit that takes the process
-//! down with it (out of memory, a crash in native code) would otherwise be started again for
-//! ever, before all others.
+//! Crash markers: files that record the running units and outlive the process. Without them, a unit
+//! that kills its process (out of memory, a crash in native code) would be restarted first,
+//! forever.
 //!
-//! Each trainer notes its unit before it runs and removes the note afterwards. What a start finds
-//! noted was under way when the process died: the engine counts it as a lost try of the unit.
-//! The notes need no fsync, because only the death of the process matters here.
+//! A trainer writes a marker before each unit and removes it afterwards. Markers found at startup
+//! belong to units that were running when the process died; the engine counts each as a lost
+//! attempt. They need no fsync, because only process death matters here.
 
 use std::fs;
 use std::io;
@@ -14,17 +14,18 @@ use wallaby_core::encoding::{Format, decode, encode};
 use wallaby_core::engine::Try;
 use wallaby_util::private;
 
-/// A folder with a file for each slot that runs a unit.
+/// A folder with one file for each running unit.
 #[derive(Debug, Clone)]
 pub(crate) struct UnitNotes {
     folder: PathBuf,
 }
 
 impl UnitNotes {
-    /// Opens the folder, or creates it; gives back what was under way when the last process died.
+    /// Opens or creates the folder. Returns the units that were running when the previous process
+    /// died.
     ///
     /// # Errors
-    /// What the system says. A note that cannot be read is no note.
+    /// An I/O error. Unreadable markers are ignored.
     pub(crate) fn open(folder: &Path) -> io::Result<(Self, Vec<(StudyId, Try)>)> {
         private::create_folder(folder)?;
         let mut found = Vec::new();
@@ -39,7 +40,7 @@ impl UnitNotes {
         Ok((Self { folder: folder.to_owned() }, found))
     }
 
-    /// Notes that a unit begins. Without a note it runs all the same.
+    /// Marks a unit as running. If that fails, the unit runs anyway.
     pub(crate) fn add(&self, study: StudyId, attempt: &Try) {
         let bytes = encode(&(study, *attempt), Format::NEWEST);
         if let Err(error) = private::write(&self.path(attempt), &bytes) {
@@ -51,13 +52,14 @@ impl UnitNotes {
         }
     }
 
-    /// Removes the note of a unit that has ended, in whatever way.
+    /// Removes the marker of a unit that has ended, successfully or not.
     pub(crate) fn remove(&self, attempt: &Try) {
         let _ = fs::remove_file(self.path(attempt));
     }
 
     fn path(&self, attempt: &Try) -> PathBuf {
-        // A trainer that was given up may still be at an earlier unit of the slot.
+        // Include the attempt: an abandoned trainer may still be running an earlier unit of this
+        // slot.
         self.folder.join(format!("{}-{}", attempt.slot.index, attempt.fence.attempt))
     }
 }

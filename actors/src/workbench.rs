@@ -17,13 +17,13 @@ use wallaby_core::record::Manifest;
 use wallaby_core::unit::{Failure, Output};
 use wallaby_executor::{Executor, Progress, UnitContext};
 
-/// Everything a unit needs; one value serves all trainers of a node.
+/// Everything that a study's units need; one instance serves all trainers of a node.
 pub struct Workbench {
     /// Runs the study's units.
     pub executor: Box<dyn Executor>,
     /// Partitions and checkpoints.
     pub blobs: Arc<BlobStore>,
-    /// Which blob is which partition.
+    /// The blob of each partition.
     pub manifest: Manifest,
     /// Faults to inject; none outside tests.
     pub faults: Faults,
@@ -32,11 +32,11 @@ pub struct Workbench {
 }
 
 impl Workbench {
-    /// Runs a unit as ordered: restores its state from the store, and stores the next one. Tells
-    /// `progress` of every batch, and ends after one if that says so.
+    /// Runs a unit: restores its checkpoint from the store, and stores the next one. Reports every
+    /// batch to `progress`, and stops after a batch if that requests it.
     ///
     /// # Errors
-    /// Why it gave no result. A panic of the model is for the caller to catch.
+    /// Why the unit has no result. The caller must catch panics of the model.
     pub fn execute(&self, start: &Start, progress: &Arc<Progress>) -> Result<Output, Failure> {
         let began = Instant::now();
         self.faults.strike(&start.attempt.unit);
@@ -44,7 +44,8 @@ impl Workbench {
         Ok(Output { millis: began.elapsed().as_millis() as u64, ..output })
     }
 
-    /// Computes a unit whose checkpoints are in `states`. Metrics are in the units of the data file.
+    /// Runs a unit whose checkpoints are in the store `states`. Metrics are in the data's original
+    /// units.
     ///
     /// # Errors
     /// As [`Workbench::execute`].

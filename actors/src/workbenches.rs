@@ -1,5 +1,5 @@
-//! What a node's trainers work with, for each study that they serve: made when a study's first
-//! unit comes, from what the journal tells of the study.
+//! A node's cache of executors, one per study. Each is created from the study's creation record
+//! when its first unit arrives.
 
 use crate::directory::Directory;
 use crate::history::History;
@@ -21,40 +21,40 @@ use wallaby_core::record::{Creation, Entry, Manifest, Record};
 use wallaby_links::peers::Peers;
 use wallaby_util::backoff::Backoff;
 
-/// How long a node may take to say what a study is made of.
+/// The timeout of a request for a study's creation record.
 const ANSWER: Duration = Duration::from_secs(3);
 
-/// How long it is tried to learn of a study: its leader has just ordered a unit of it, so somebody
-/// knows it.
+/// How long to keep looking for a study's creation record. The leader has just assigned one of its
+/// units, so some node has it.
 const LEARN: Duration = Duration::from_secs(10);
 
-/// How long to wait before it is tried again.
+/// The delay between lookups.
 const AGAIN: Duration = Duration::from_millis(250);
 
-/// For how many studies the workbenches are kept. Their rows are in the memory that all share.
+/// The number of executors that are cached. Their rows are in the shared memory budget.
 const BENCHES_MAX: usize = 4;
 
-/// Makes what the units of a study work with; the last argument gives damaged or missing data
-/// again. An error says why this node cannot serve the study.
+/// Creates a study's executor. The last argument restores corrupt or missing data. An error says
+/// why this node cannot run the study.
 pub type MakeBench =
     dyn Fn(&Creation, Arc<BlobStore>, Box<Source>) -> Result<Workbench, String> + Send + Sync;
 
-/// The workbenches of a node; clones share them.
+/// A shared handle to a node's executors.
 #[derive(Clone)]
 pub(crate) struct Workbenches {
     pub(crate) make: Arc<MakeBench>,
     pub(crate) blobs: Arc<BlobStore>,
     pub(crate) exchange: Exchange,
-    /// The other nodes, unless this one is alone.
+    /// Connections to the other nodes; `None` without a cluster.
     pub(crate) peers: Option<Peers>,
     pub(crate) directory: Directory,
-    /// What this node's own journal tells, if it keeps one.
+    /// The state replayed from this node's journal, if it has one.
     pub(crate) history: Arc<OnceLock<History>>,
     pub(crate) made: Arc<Mutex<BTreeMap<StudyId, Arc<Workbench>>>>,
 }
 
 impl Workbenches {
-    /// The workbench of a study, made if need be.
+    /// The executor of a study, created on first use.
     pub(crate) async fn of(&self, study: StudyId) -> Result<Arc<Workbench>, String> {
         if let Some(bench) = self.known(study) {
             return Ok(bench);
@@ -71,7 +71,7 @@ impl Workbenches {
         let bench = Arc::new(bench);
         let mut benches = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         if benches.len() >= BENCHES_MAX {
-            // The oldest study that no unit works for; it is most likely over.
+            // Evict the oldest study without a running unit; it has most likely ended.
             let idle = benches.iter().find(|(_, bench)| Arc::strong_count(bench) == 1);
             if let Some(oldest) = idle.map(|(id, _)| *id) {
                 benches.remove(&oldest);
@@ -80,7 +80,7 @@ impl Workbenches {
         Ok(Arc::clone(benches.entry(study).or_insert(bench)))
     }
 
-    /// How many partitions of the studies served lie here.
+    /// How many partitions of the cached studies are stored on this node.
     pub(crate) fn partitions(&self) -> usize {
         let benches: Vec<Arc<Workbench>> = {
             let benches = self.made.lock().unwrap_or_else(PoisonError::into_inner);
@@ -98,7 +98,7 @@ impl Workbenches {
         self.made.lock().unwrap_or_else(PoisonError::into_inner).get(&study).cloned()
     }
 
-    /// What a study is made of: from this node's journal, or from whoever answers.
+    /// A study's creation record, from this node's journal or from any node that responds.
     async fn learn(&self, study: StudyId) -> Result<Creation, String> {
         let mut backoff = Backoff::constant(AGAIN).with_timeout(LEARN);
         loop {
@@ -109,7 +109,7 @@ impl Workbenches {
                 Some(creation) => Ok(creation),
                 None => self.ask(study).await,
             };
-            // A new leader may be on its way, and followers may not have the study yet.
+            // Retry: an election may be in progress, and followers may not have the study yet.
             match backoff.try_next_delay() {
                 Some(delay) if learnt.is_err() => tokio::time::sleep(delay).await,
                 _ => return learnt,
@@ -117,7 +117,7 @@ impl Workbenches {
         }
     }
 
-    /// Asks everybody who is there at the same time: whoever has just died must not be waited for.
+    /// Queries all live nodes concurrently, so that a node that has just died causes no delay.
     async fn ask(&self, study: StudyId) -> Result<Creation, String> {
         let mut asking = JoinSet::new();
         for (address, peers) in self.directory.present().into_iter().zip(self.peers.iter().cycle())
@@ -144,13 +144,13 @@ impl Workbenches {
         Err(format!("{study} cannot be trained: {said}"))
     }
 
-    /// Data from whichever node has it. Called on a trainer's thread, which may wait.
+    /// Restores data from any node that has it. Called on a trainer's thread, which may block.
     fn source(&self) -> Box<Source> {
         let (exchange, directory, blobs) =
             (self.exchange.clone(), self.directory.clone(), Arc::clone(&self.blobs));
         let runtime = Handle::current();
         Box::new(move |digest: Digest| {
-            // A damaged copy would count as being here.
+            // Remove the corrupt copy first, or the fetch would consider the blob present.
             blobs.remove(&digest).map_err(|error| error.to_string())?;
             let sources = directory.present();
             let fetched = exchange.fetch(digest, &sources, true);

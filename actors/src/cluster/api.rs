@@ -1,5 +1,5 @@
-//! The HTTP interface of a node: for the other nodes, and for users by way of the client. Any
-//! node answers everything; what only the leader knows is asked of the leader.
+//! A node's HTTP API, for other nodes and for the client. Any node accepts any request, and
+//! forwards to the leader what only the leader can answer.
 
 mod answers;
 mod asker;
@@ -42,7 +42,7 @@ use wallaby_core::cluster::ClusterId;
 use wallaby_core::ids::NodeId;
 use wallaby_journal::Call;
 
-/// How large a call of the journal may be: 1 MiB, or one append that is larger.
+/// The maximum size of a Raft RPC. Most are below 1 MiB, but a single append can be larger.
 const RAFT_BYTES_MAX: usize = 64 << 20;
 
 /// How large the description of a study may be.
@@ -77,7 +77,7 @@ pub(crate) fn router(context: ApiContext) -> Router {
         .layer(from_fn(metrics::count_answer))
 }
 
-/// Says in every answer which cluster it is of.
+/// Adds the cluster's id to every response.
 async fn name_cluster(State(context): State<ApiContext>, mut answer: Response) -> Response {
     let told = context.directory().named(context.name());
     let after = told.and_then(|told| told.value(keys::AFTER).map(str::to_owned));
@@ -114,8 +114,8 @@ async fn hello(State(context): State<ApiContext>) -> Json<Hello> {
     })
 }
 
-/// How many entries of the journal a node has had, as far as this one knows: what it told last, or what
-/// the leader knows that it has stored.
+/// The number of journal entries that a node has stored, from its last gossip or the leader's
+/// replication progress.
 async fn journal(
     State(context): State<ApiContext>,
     Path((cluster, node)): Path<(String, u64)>,
@@ -132,7 +132,7 @@ async fn journal(
     Json(JournalEntries { entries: told.max(stored), address })
 }
 
-/// Whom a call of the journal is for.
+/// The intended recipient of a Raft RPC.
 #[derive(Deserialize)]
 struct Addressee {
     to: u64,

@@ -1,7 +1,7 @@
-//! What nodes and clients of a cluster say to each other as JSON. Words only: who answers what
-//! is the server's affair, and how it is shown the client's.
+//! The JSON types of the node API. Data only: the server has the handlers, and the client the
+//! presentation.
 //!
-//! Both sides ignore fields that they do not know, so that a newer one may say more.
+//! Both sides ignore unknown fields, so that a newer version can add some.
 
 mod events;
 mod nodes;
@@ -28,18 +28,18 @@ pub const PROTOCOL: u32 = wallaby_links::protocol::Protocols::SUPPORTED.oldest;
 /// The header that carries [`PROTOCOL`].
 pub const PROTOCOL_HEADER: &str = wallaby_links::protocol::OLDEST_HEADER;
 
-/// The header of every answer that names the cluster of the node.
+/// The response header with the node's cluster id.
 pub const CLUSTER_HEADER: &str = "wallaby-cluster";
 
-/// The header that names the cluster which that one continues, if it was left with too few voters.
+/// The response header with the id of the cluster that this one replaces after a forced recovery.
 pub const AFTER_HEADER: &str = "wallaby-cluster-after";
 
-/// The header that names the node from which a blob comes that was asked for anywhere.
+/// The response header that names the node that served an `anywhere` blob request.
 pub const BLOB_FROM_HEADER: &str = "wallaby-from";
 
-/// Any answer other than a success.
+/// The body of an error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorBody {
-    /// A sentence: what was refused and what was expected.
+    /// What was rejected, and what was expected.
     pub error: String,
 }

@@ -1,5 +1,5 @@
-//! How letters between nodes look as bytes: a version, who sent it, what kind it is, and the rest.
-//! The sender comes before everything that a version may change, so that a complaint can name it.
+//! The wire format of messages between nodes: version, sender, kind and payload. The sender
+//! precedes everything that a new version may change, so that a warning can always name it.
 
 /// The version that this program writes and reads.
 const VERSION: u8 = 1;
@@ -9,16 +9,16 @@ const CREDIT: u8 = 1;
 /// How long the name of a sender may be, in bytes.
 pub(super) const SENDER_BYTES_MAX: usize = 512;
 
-/// What one node's post tells another's.
+/// A frame between the transports of two nodes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Envelope {
-    /// Something for the inbox.
+    /// A message for the receiver's inbox.
     Letter(Vec<u8>),
-    /// So many bytes of the receiver's earlier letters have left the sender's queue.
+    /// Flow control: the sender has dequeued this many bytes of the receiver's earlier messages.
     Credit(u64),
 }
 
-/// Why bytes are no envelope.
+/// Why an envelope cannot be decoded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EnvelopeError {
     #[error("it is truncated")]
@@ -32,8 +32,8 @@ pub(super) enum EnvelopeError {
 }
 
 impl Envelope {
-    /// The envelope from `sender` as bytes. A name longer than [`SENDER_BYTES_MAX`] is cut; names
-    /// are checked where they come from.
+    /// Encodes the envelope. A `sender` longer than [`SENDER_BYTES_MAX`] is truncated; names are
+    /// validated at their source.
     pub(super) fn encode(&self, sender: &str) -> Vec<u8> {
         let name = &sender.as_bytes()[..sender.len().min(SENDER_BYTES_MAX)];
         let length = u16::try_from(name.len()).unwrap_or(u16::MAX);
@@ -58,7 +58,7 @@ impl Envelope {
         bytes
     }
 
-    /// The sender, as far as it is legible, and the envelope.
+    /// Decodes the sender, if it is readable, and the envelope.
     pub(super) fn decode(bytes: &[u8]) -> (Option<String>, Result<Self, EnvelopeError>) {
         let Some((&version, rest)) = bytes.split_first() else {
             return (None, Err(EnvelopeError::Short));

@@ -1,16 +1,16 @@
-//! The text in which Prometheus reads metrics.
+//! The Prometheus text exposition format.
 //!
 //! Source: Prometheus, "Exposition formats", text format 0.0.4.
 
 use std::fmt::Write;
 
-/// How a page of metrics is called in the header `content-type`.
+/// The `content-type` of a page of metrics.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What a metric is.
+/// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Only rises, until the process starts anew. Its name ends in `_total`.
+    /// Only increases, until the process restarts. Its name ends in `_total`.
     Counter,
     /// Goes up and down.
     Gauge,

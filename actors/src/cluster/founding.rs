@@ -1,5 +1,5 @@
-//! How a node finds its cluster, or founds one with others. What it does is decided in core
-//! ([`Founding`]); here it looks at gossip, and does it.
+//! Finds this node's cluster, or bootstraps one with other nodes. Core's [`Founding`] decides; this
+//! module feeds it gossip and executes its actions.
 
 use super::node::keeper::Keeper;
 use super::node::{ClusterNodeError, boot};
@@ -11,17 +11,17 @@ use std::time::{Duration, Instant};
 use wallaby_core::cluster::{Belonging, ClusterId, Founding, FoundingStep, is_given_up};
 use wallaby_core::ids::NodeId;
 
-/// How often the others are looked at.
+/// How often gossip is polled.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How often it is said what is waited for.
+/// How often the node logs what it is waiting for.
 const SAY: Duration = Duration::from_secs(10);
 
-/// How long a node whose cluster is being founded waits for somebody who votes there.
+/// How long a node in a bootstrapping cluster waits without seeing any of its voters.
 const ORPHANED: Duration = Duration::from_secs(10);
 
-/// Returns once this node belongs to a cluster that exists. `heard` tells whether all seeds have
-/// answered.
+/// Returns once this node belongs to an established cluster. `heard` returns whether all seeds have
+/// responded.
 pub(super) async fn belong_somewhere(
     keeper: &Arc<Keeper>,
     heard: impl Fn() -> bool,
@@ -68,14 +68,14 @@ pub(super) async fn belong_somewhere(
     }
 }
 
-/// What the others that are there tell of clusters.
+/// The gossiped cluster status of the other live nodes.
 fn others(directory: &Directory, me: NodeId) -> BTreeMap<NodeId, Belonging> {
     let there = directory.everybody().into_iter().filter(|it| it.presence == Presence::Alive);
     let told = there.filter_map(|listing| Some((listing.id()?, listing.belonging())));
     told.filter(|(node, _)| *node != me).collect()
 }
 
-/// The live nodes that are configured with another number of voters, in words.
+/// Describes the live nodes that are configured with a different number of voters.
 fn disagreeing(directory: &Directory, own: u32) -> Option<String> {
     let alive = directory.everybody().into_iter().filter(|it| it.presence == Presence::Alive);
     let others = alive.filter_map(|listing| {
@@ -85,10 +85,10 @@ fn disagreeing(directory: &Directory, own: u32) -> Option<String> {
     Some(others.collect::<Vec<_>>().join(", ")).filter(|words| !words.is_empty())
 }
 
-/// Waits, and says from time to time for whom.
+/// The timers of a node that waits for its cluster to bootstrap.
 struct Waiting {
     said: Instant,
-    /// When somebody who votes in the cluster that is being founded was last there.
+    /// When a voter of the bootstrapping cluster was last seen.
     led: Instant,
 }
 
@@ -97,8 +97,8 @@ impl Waiting {
         Self { said: Instant::now(), led: Instant::now() }
     }
 
-    /// A node that keeps the journal of a cluster that does not exist yet stays with it, unless there
-    /// is a better one, or too few of its voters are left.
+    /// Abandons a bootstrapping cluster if there is a better one, or too few of its voters are
+    /// left. The node must then restart.
     fn stay(
         &mut self,
         keeper: &Keeper,

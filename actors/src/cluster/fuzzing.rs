@@ -1,4 +1,4 @@
-//! Letters and their envelopes for the fuzz targets; see [`crate::fuzzing`].
+//! Fuzz targets for messages and envelopes; see [`crate::fuzzing`].
 
 use super::envelope::Envelope;
 use wallaby_core::cluster::{Letter, News, Order, Report, StudyId};
@@ -13,7 +13,7 @@ pub(crate) fn envelope(bytes: &[u8]) {
 
 pub(crate) fn letter(bytes: &[u8]) {
     let Ok(letter) = Letter::decode(bytes) else { return };
-    // A number may be written in several ways, and one that is none differs from itself.
+    // Compare re-encoded bytes: a number has several encodings, and NaN differs from itself.
     let again = letter.encode();
     let decoded = Letter::decode(&again).expect("a letter survives its bytes");
     assert_eq!(decoded.encode(), again);

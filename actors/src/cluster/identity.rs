@@ -1,9 +1,9 @@
-//! Who a node is: a number that it keeps in its data folder for as long as it keeps its data, and the
-//! cluster that it belongs to.
+//! A node's persistent identity: an id that lasts as long as its data folder, and its cluster.
 //!
-//! A voter that has lost its journal has lost votes and acknowledgements that others count on, and must
-//! not come back under its number. So a number is never chosen but drawn, and one whose journal is gone
-//! is given up: the node joins as a new one, and votes again when the leader wants it to.
+//! A voter that has lost its journal has lost votes and acknowledgements that others rely on, so it
+//! must not return with the same id. Ids are therefore generated, never configured, and an id whose
+//! journal is gone is discarded. The node joins as a new one, and votes again when the leader
+//! promotes it.
 
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -22,85 +22,71 @@ const FORMAT: u32 = 2;
 /// The file's name in the data folder.
 const FILE: &str = "node.json";
 
-/// Why a node is nobody.
+/// Why a node's identity cannot be read or written.
 #[derive(Debug, Error)]
 pub enum IdentityError {
-    /// The file is not what was written.
+    /// The file is corrupt.
     #[error(
         "{path} is corrupt: {why}; restore it, or move the whole folder away: the node then \
          joins as a new one, and the cluster loses any data stored only in this folder",
         path = path.display()
     )]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
+    Damaged { path: PathBuf, why: String },
     /// A newer Wallaby wrote it.
     #[error("{path} has format {found}, expected at most {FORMAT}: use the newer wallaby that wrote it", path = path.display())]
-    Newer {
-        /// The file.
-        path: PathBuf,
-        /// Its format.
-        found: u32,
-    },
+    Newer { path: PathBuf, found: u32 },
     /// It was written with another secret.
     #[error("{path} belongs to a cluster with another secret ({found}), expected {expected}: the \
          secret has changed, or the folder belongs to another cluster", path = path.display())]
     OtherSecret {
-        /// The file.
         path: PathBuf,
-        /// What the secret of its cluster is known by.
+        /// The fingerprint of the secret that it was written with.
         found: String,
-        /// Ours.
+        /// The fingerprint of this node's secret.
         expected: String,
     },
-    /// The system refuses.
+    /// An I/O error.
     #[error("{path}: {source}", path = path.display())]
     File {
         /// The file or folder.
         path: PathBuf,
-        /// What the system says.
         source: io::Error,
     },
 }
 
-/// A node's identity, as its file says.
+/// A node's identity, as stored in its file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) format: u32,
-    /// Its number.
     pub(crate) id: u64,
-    /// Its name when it was last there.
+    /// Its name at its last start.
     pub(crate) name: String,
-    /// What the cluster's secret is known by.
+    /// The fingerprint of the cluster's secret.
     pub(crate) secret: String,
     /// The cluster that it belongs to, or whose journal it keeps; `None` until it has one.
     pub(crate) cluster: Option<ClusterId>,
-    /// Whether it has had a journal, without which it may not come back.
+    /// Whether it has had a journal. If so, it may not return without it.
     pub(crate) journal: bool,
 }
 
 impl Identity {
-    /// A new node, which takes its number in the life `boot`.
+    /// A new node, whose id is derived from its name and incarnation number `boot`.
     pub(crate) fn new(name: &str, boot: u64, secret: &str) -> Self {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&boot.to_le_bytes()).update(name.as_bytes());
         let [a, b, c, d, e, ..] = *hasher.finalize().as_bytes();
-        // Few enough digits to be read, and an exact number in every JSON reader.
+        // 40 bits are short enough to read, and exact in every JSON parser.
         let id = u64::from_le_bytes([a, b, c, d, e, 0, 0, 0]);
         let (name, secret) = (name.to_owned(), secret.to_owned());
         Self { format: FORMAT, id, name, secret, cluster: None, journal: false }
     }
 
-    /// Its number.
     pub(crate) fn node(&self) -> NodeId {
         NodeId(self.id)
     }
 
-    /// What the data folder says; `None` if it says nothing. A node is its folder, whatever its name: a
-    /// container made anew has another name and the old volume.
+    /// Reads the identity in a data folder; `None` if there is none. The folder identifies the
+    /// node, not its name: a recreated container has a new name and the old volume.
     pub(crate) fn read(folder: &Path, secret: &str) -> Result<Option<Self>, IdentityError> {
         let path = folder.join(FILE);
         let text = match fs::read_to_string(&path) {
@@ -126,7 +112,7 @@ impl Identity {
         Ok(Some(identity))
     }
 
-    /// Writes the file: aside, then renamed, durable once this returns.
+    /// Writes the file atomically and durably, through a temporary file and a rename.
     pub(crate) fn write(&self, folder: &Path) -> Result<(), IdentityError> {
         let path = folder.join(FILE);
         let text = serde_json::to_string_pretty(self).expect("texts and numbers are JSON");

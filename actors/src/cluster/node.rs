@@ -1,4 +1,4 @@
-//! A node of a cluster as the rest of the program sees it: started, watched, drained, ended.
+//! The public handle of a cluster node: start, watch, drain and stop it.
 
 mod delivering;
 mod gossiping;
@@ -44,24 +44,23 @@ use wallaby_links::port::{Port, PortError};
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::TlsError;
 
-/// How many reasons to end may wait to be told; one is enough.
+/// The capacity of the channel for fatal errors. The first one is enough.
 const FAILURES_MAX: usize = 4;
 
-/// How many blobs a letter may tell of: with their stamps they take at most 42 bytes each.
+/// How many blobs one message may list. With their stamps they take at most 42 bytes each.
 const BLOBS_A_LETTER: usize = 16_384;
 
-/// How long a node that leaves waits for its last words to arrive.
+/// How long a leaving node waits for its last messages to be delivered.
 const LAST_WORDS: Duration = Duration::from_millis(300);
 
-/// How long a node that leaves waits until another one votes in its place, and how often it looks.
+/// How long a leaving node waits to be replaced as a voter and, below, how often it checks.
 const VOTE: Duration = Duration::from_secs(4);
 const LOOK: Duration = Duration::from_millis(50);
 
-/// How long nobody may lead until a node that leaves waits for nobody any more: long enough for an
-/// election.
+/// A draining node gives up after this long without a leader. It is long enough for an election.
 const LEADERLESS: Duration = Duration::from_secs(2);
 
-/// What a node is started from.
+/// The configuration of a node.
 pub struct ClusterNodeArgs {
     /// Its name, unique in the cluster; `{n}` in it stands for the number of its folder.
     pub name: String,
@@ -72,11 +71,11 @@ pub struct ClusterNodeArgs {
     pub listen: std::net::SocketAddr,
     /// How others reach it, `host:port`.
     pub advertise: String,
-    /// Where to look for others, `host:port`.
+    /// The seed nodes, as `host:port`.
     pub seeds: Vec<String>,
-    /// How many nodes are to vote in a cluster that this node founds with others.
+    /// The number of voters, if this node takes part in bootstrapping a cluster.
     pub voters: u32,
-    /// A voter that has been gone for so long is replaced.
+    /// A voter that has been offline this long is replaced.
     pub replace_after: Duration,
     /// How many nodes hold each partition.
     pub replicas: u32,
@@ -84,36 +83,37 @@ pub struct ClusterNodeArgs {
     pub is_archive: bool,
     /// Units that run here at the same time.
     pub slots: u32,
-    /// The class of its arithmetic.
+    /// Its numerics class.
     pub numerics: Digest,
     /// The kind of its device, as in `run.device`.
     pub device: String,
     /// The cluster's secret.
     pub secret: Secret,
-    /// Where to answer `GET /metrics` without encryption, if anywhere.
+    /// Where to serve `GET /metrics` without encryption, if anywhere.
     pub metrics: Option<std::net::SocketAddr>,
     /// The program's version.
     pub version: String,
     /// The commit that the program was built from.
     pub commit: String,
-    /// Makes what the units of a study work with.
+    /// Creates the executor of a study's units.
     pub make_bench: Arc<MakeBench>,
     /// The folders and S3 prefixes whose shards studies may use.
     pub data_roots: Arc<dyn ShardReader>,
     /// What it offers to users' programs; `None` if it runs none.
     pub capacity: Option<Capacity>,
-    /// What programs of users find here, such as `Python 3.11.2, torch 2.9.0`; `None` if it runs none.
+    /// The environment for users' programs, such as `Python 3.11.2, torch 2.9.0`; `None` if it runs
+    /// none.
     pub programs: Option<String>,
-    /// Where browsers find its pages; `None` if it has none.
+    /// The URL of its dashboard; `None` if it has none.
     pub web: Option<String>,
-    /// The memory that it may take.
+    /// Its memory budget.
     pub memory: Shares,
 }
 
 /// Why a node cannot start, or ended.
 #[derive(Debug, Error)]
 pub enum ClusterNodeError {
-    /// It is nobody.
+    /// Its identity cannot be read or written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The journal cannot be opened, or takes no more records.
@@ -131,31 +131,30 @@ pub enum ClusterNodeError {
     /// It cannot gossip.
     #[error(transparent)]
     Gossip(#[from] GossipError),
-    /// A seed refuses this node, and will go on refusing it.
+    /// A seed rejects this node permanently.
     #[error("{0}")]
     Refused(String),
-    /// Another node that is there has its name.
+    /// Another live node has its name.
     #[error(
         "the name {name:?} is taken by the running node at {address}; choose another one (--name)"
     )]
     NameTaken {
-        /// The name.
         name: String,
-        /// Where the other one is.
+        /// The other node's address.
         address: String,
     },
-    /// Its data folder is a copy of another one's.
+    /// Its data folder is a copy of another node's.
     #[error(
         "the node {name:?} at {address} runs with a copy of this data folder: move this folder away, and \
          this node joins as a new one"
     )]
     Copied {
-        /// The other one's name.
+        /// The other node's name.
         name: String,
-        /// Where it is.
+        /// The other node's address.
         address: String,
     },
-    /// Its process must start anew, as another node with the same blobs.
+    /// Its process must restart, with a new identity and the same blobs.
     #[error("{0}")]
     BeginsAgain(String),
     /// It cannot have sessions with others.
@@ -163,22 +162,14 @@ pub enum ClusterNodeError {
     Sessions(#[from] SessionsError),
     /// The data folder cannot be used.
     #[error("{path}: {source}", path = path.display())]
-    Folder {
-        /// The folder.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
+    Folder { path: PathBuf, source: std::io::Error },
     /// Another process uses the data folder.
     #[error(
         "{path} is in use by another process, expected a separate data folder for each node",
         path = path.display()
     )]
-    InUse {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// Only another process gets rid of the threads of units that hang.
+    InUse { path: PathBuf },
+    /// Too many units have hung. Only a restart frees their threads.
     #[error("more units have hung than there are slots: the node must restart")]
     WornOut,
     /// Part of the node died.
@@ -201,11 +192,11 @@ pub struct ClusterNode {
 }
 
 impl ClusterNode {
-    /// Starts a node. Returns when it belongs to a cluster that exists, which may take until enough
-    /// nodes are there to found one.
+    /// Starts a node. Returns once it belongs to an established cluster, which may mean waiting for
+    /// enough nodes to bootstrap one.
     ///
     /// # Errors
-    /// [`ClusterNodeError`], for what waiting does not mend.
+    /// A [`ClusterNodeError`] for problems that waiting would not fix.
     pub async fn start(args: ClusterNodeArgs) -> Result<Self, ClusterNodeError> {
         let (fail, mut failed) = mpsc::channel(FAILURES_MAX);
         let mut node = tokio::select! {
@@ -255,7 +246,7 @@ impl ClusterNode {
         })
     }
 
-    /// Its number.
+    /// Its node id.
     pub fn id(&self) -> NodeId {
         self.id
     }
@@ -270,7 +261,7 @@ impl ClusterNode {
         self.api.name()
     }
 
-    /// The folder of what it stores.
+    /// Its data folder.
     pub fn folder(&self) -> &std::path::Path {
         self.folder.path()
     }
@@ -283,7 +274,7 @@ impl ClusterNode {
     /// Waits until the cluster has a leader that this node knows of.
     ///
     /// # Errors
-    /// Why that will never be: the cluster refuses this node, or part of it has failed.
+    /// The cluster rejects this node, or one of its components has failed.
     pub async fn ready(&mut self) -> Result<(), ClusterNodeError> {
         let api = self.api.clone();
         tokio::select! {
@@ -292,8 +283,8 @@ impl ClusterNode {
         }
     }
 
-    /// Leaves in order: units under way are finished, what only this node has goes to others.
-    /// Whether that is done; it is given up after `limit`, and when nobody leads.
+    /// Drains the node: running units finish, and blobs that only it holds are replicated. Returns
+    /// whether that completed. Gives up after `limit`, or if there is no leader.
     pub async fn hand_over(&mut self, limit: Duration) -> bool {
         // A supervisor that has ended has nothing to hand over.
         let _ = self.supervisor.cast(SupervisorMsg::Happened(NodeEvent::DrainRequested));
@@ -305,10 +296,10 @@ impl ClusterNode {
         }
     }
 
-    /// Waits until the node has been let go, or cannot go on.
+    /// Waits until the leader dismisses the node, or it fails.
     ///
     /// # Errors
-    /// Why it cannot.
+    /// The fatal error.
     pub async fn ended(&mut self) -> Result<(), ClusterNodeError> {
         let mut activity = self.activity.clone();
         tokio::select! {
@@ -321,7 +312,7 @@ impl ClusterNode {
         }
     }
 
-    /// Waits until another node votes in its place, if there is one that could.
+    /// Waits until another node has replaced this one as a voter, if one can.
     async fn pass_vote_on(&self) {
         let passed = async {
             while self.votes() && self.api.is_replaceable() {
@@ -332,7 +323,7 @@ impl ClusterNode {
         let _ = tokio::time::timeout(VOTE, passed).await;
     }
 
-    /// Tells the others that it leaves, and ends. What runs here runs elsewhere then.
+    /// Announces that the node is leaving, and shuts it down. Its running units are reassigned.
     pub async fn stop(self) {
         self.supervisor.stop(None);
         if self.activity.borrow().draining {
@@ -353,7 +344,7 @@ impl ClusterNode {
     }
 }
 
-/// Says what is known of the last process in this folder if it did not end in order.
+/// Registers this process in the folder, and warns if the previous one did not shut down cleanly.
 fn begin_process(folder: &Path) -> Result<Process, ClusterNodeError> {
     let (process, last) = Process::begin(folder)
         .map_err(|source| ClusterNodeError::Folder { path: folder.to_owned(), source })?;
@@ -363,7 +354,7 @@ fn begin_process(folder: &Path) -> Result<Process, ClusterNodeError> {
     Ok(process)
 }
 
-/// What keeps the journal here, should there be one.
+/// Creates the component that manages this node's journal, if it gets one.
 fn keeper(
     args: &ClusterNodeArgs,
     folder: &Arc<NodeFolder>,
@@ -400,7 +391,7 @@ fn keeper(
     })
 }
 
-/// The cluster of this node: the one that it remembers, or one that it finds or founds.
+/// This node's cluster: the stored one, or one that it joins or bootstraps.
 async fn find_cluster(keeper: &Arc<Keeper>, links: &Links) -> Result<ClusterId, ClusterNodeError> {
     let me = keeper.folder.me();
     if let Some(cluster) = me.cluster.filter(|_| me.journal) {
@@ -439,7 +430,7 @@ fn worker_args(
     })
 }
 
-/// Which life of its node this process is: nanoseconds since the epoch.
+/// A new incarnation number: the current time in nanoseconds since the epoch.
 pub(super) fn boot() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_nanos() as u64

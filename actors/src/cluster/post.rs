@@ -1,6 +1,6 @@
-//! The post: carries letters between nodes over the actors' sessions. It never waits: what
-//! cannot be sent now is an error now. What a peer has not yet taken is bounded, since the sessions
-//! themselves would pile it up for a peer that is frozen.
+//! Carries messages between nodes over the actors' sessions, with credit-based flow control.
+//! Sending never blocks: it fails at once instead. The window is needed because sessions would
+//! buffer without limit for a frozen peer.
 
 mod credits;
 mod windows;
@@ -17,40 +17,37 @@ use super::envelope::{Envelope, SENDER_BYTES_MAX};
 use credits::Credits;
 use windows::Windows;
 
-/// How large a letter may be, in bytes. Larger things go over HTTP.
+/// The maximum size of a message. Larger payloads go over HTTP.
 pub const LETTER_BYTES_MAX: usize = 1024 * 1024;
-/// How many bytes of letters to one peer may be under way, that is, not yet taken from its inbox.
+/// The flow-control window: the bytes in flight to one peer that it has not taken from its inbox.
 pub const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 
-/// What a letter counts beside its bytes, so that empty ones are bounded too.
+/// A fixed cost per message, so that empty ones are bounded too.
 const LETTER_OVERHEAD_BYTES: u64 = 64;
-/// After how many bytes taken from its letters a sender is told. What is not told yet narrows its
-/// window by as much; seldom letters need no answer at all.
+/// The receiver sends credit after consuming this many bytes. Uncredited bytes narrow the sender's
+/// window, but light traffic needs no replies at all.
 const CREDIT_BYTES: u64 = 256 * 1024;
-/// How many bytes of one sender may wait here: a window, and another one after a new session. What
-/// comes beyond that is dropped.
+/// The maximum queued bytes per sender: one window, plus another after a new session. Anything
+/// beyond that is dropped.
 const QUEUE_BYTES_MAX: u64 = 2 * WINDOW_BYTES;
-/// Of how many peers accounts are kept before those of peers that are gone are removed.
+/// Above this number of peers, the state of disconnected ones is pruned.
 const PEERS_MAX: usize = 256;
 
-/// Why a letter was not sent.
+/// Why a message was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PostError {
-    /// There is no session with the peer (or, for a letter to oneself, nobody reads the inbox).
+    /// There is no session with the peer or, for a message to this node, its inbox is closed.
     #[error("there is no session with the peer")]
     NoSession,
-    /// The letter is larger than [`LETTER_BYTES_MAX`].
+    /// The message is larger than [`LETTER_BYTES_MAX`].
     #[error("a message is limited to {LETTER_BYTES_MAX} bytes, this one has {bytes}")]
-    TooLarge {
-        /// Its size.
-        bytes: usize,
-    },
-    /// The peer has not yet taken the letters before it.
+    TooLarge { bytes: usize },
+    /// The peer's flow-control window is full.
     #[error("the peer has a backlog of {WINDOW_BYTES} bytes of messages")]
     Backlogged,
 }
 
-/// A node's post. Clones are the same one; it closes with the last of them.
+/// A node's message endpoint. It closes when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Post(Arc<Inner>);
 
@@ -68,8 +65,8 @@ impl Drop for Inner {
 }
 
 impl Post {
-    /// Opens the post of the node `me` (`NAME#BOOT`). Letters arrive in `inbox` with their sender;
-    /// while it is full, letters wait, and their senders are held back.
+    /// Starts the endpoint of the node `me` (`NAME#BOOT`). Messages arrive in `inbox` with their
+    /// sender. While it is full they are queued, and their senders get backpressure.
     ///
     /// # Errors
     /// The actor cannot be started.
@@ -95,8 +92,8 @@ impl Post {
         member(to).is_some()
     }
 
-    /// Sends a letter to `to` (`NAME#BOOT`). It arrives once or, if the session ends, not at all;
-    /// letters to one peer arrive in order. Never blocks.
+    /// Sends a message to `to` (`NAME#BOOT`), without blocking. Delivery is at most once and in
+    /// order per peer. A message is lost only if the session ends.
     ///
     /// # Errors
     /// It was not sent; see [`PostError`].
@@ -125,7 +122,7 @@ fn cost(letter: &[u8]) -> u64 {
     letter.len() as u64 + LETTER_OVERHEAD_BYTES
 }
 
-/// The post of a node as it is reached now: here, or over the newest session.
+/// A node's endpoint actor: the local one, or the one on the newest session.
 fn member(node: &str) -> Option<ActorCell> {
     pg::get_members(&group(node)).into_iter().max_by_key(|cell| match cell.get_id() {
         ActorId::Local(_) => (1, 0),
@@ -133,17 +130,16 @@ fn member(node: &str) -> Option<ActorCell> {
     })
 }
 
-/// A session with a node has ended: its post is not reached over it any more. The actors' node takes a moment
-/// longer to see that, and letters sent in between would be lost without a word.
+/// Unregisters a node's endpoint when its session ends. `ractor_cluster` notices a little later,
+/// and messages sent in between would be lost silently.
 pub(super) fn leave(node: &str, session: u64) {
     let is_gone = |cell: &ActorCell| matches!(cell.get_id(), ActorId::Remote { node_id, .. } if node_id == session);
     let members = pg::get_members(&group(node)).into_iter().filter(is_gone).collect();
     pg::leave(group(node), members);
 }
 
-/// What one post sends another: the bytes of an [`Envelope`]. The implementation is by hand because
-/// a derived one refuses what it does not know with an error of its own or a panic; here everything
-/// becomes bytes, and what they are is judged in the handler.
+/// The bytes of an [`Envelope`]. The trait is implemented by hand, because the derived one fails or
+/// panics on unknown input. Here everything deserialises to bytes, which the handler validates.
 pub(super) struct Wire(pub(super) Vec<u8>);
 
 impl ractor::Message for Wire {
@@ -164,13 +160,13 @@ impl ractor::Message for Wire {
     }
 }
 
-/// A letter on its way from the actor to the inbox.
+/// A message queued between the actor and the inbox.
 struct Arrived {
     from: String,
     body: Vec<u8>,
 }
 
-/// What the actor works with.
+/// The actor's state.
 struct Receiver {
     windows: Arc<Windows>,
     credits: Arc<Credits>,
@@ -218,19 +214,19 @@ impl Receiver {
         if !self.credits.arrived(&from, cost(&body)) {
             return self.complain(Some(from), &"the sender exceeded its flow-control window");
         }
-        // Without a carrier nobody reads the inbox any more: the node is ending.
+        // If the forwarding task has ended, the node is shutting down.
         let _ = self.letters.send(Arrived { from, body });
     }
 
     fn complain(&mut self, from: Option<String>, why: &dyn std::fmt::Display) {
         let Some(due) = self.complaints.note(Instant::now(), from) else { return };
-        // As a field it is quoted: a name is whatever somebody sends.
+        // Logged as a field, which is quoted, because the name is untrusted input.
         let from = due.about.flatten().unwrap_or_else(|| "a peer".to_owned());
         tracing::warn!(from, times = due.times, "dropped a message: {why}");
     }
 }
 
-/// Brings letters to the inbox until nobody reads it any more.
+/// Forwards queued messages to the inbox until it closes.
 async fn carry(
     credits: Arc<Credits>,
     mut letters: mpsc::UnboundedReceiver<Arrived>,

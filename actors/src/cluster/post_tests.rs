@@ -1,4 +1,4 @@
-//! The post within one process: what a letter meets. Between processes: `sessions_tests.rs`.
+//! Tests messaging within one process. For several processes, see `sessions_tests.rs`.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ async fn next(inbox: &mut Inbox) -> (String, Vec<u8>) {
     timeout(PATIENCE, inbox.recv()).await.expect("a letter comes").expect("the post is open")
 }
 
-/// Gives bytes to the post of `to` as if a session had brought them.
+/// Delivers raw bytes to the endpoint of `to`, as if they came from a session.
 fn smuggle(to: &str, bytes: &[u8]) {
     let args = bytes.to_vec();
     let message = SerializedMessage::Cast { variant: "any".to_owned(), args, metadata: None };

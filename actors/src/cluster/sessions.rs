@@ -1,6 +1,6 @@
-//! The actors' sessions with other nodes: who is connected, who dials whom, and what ends a
-//! connection that no longer works. Streams come authenticated from the port and from the client;
-//! nothing else listens.
+//! Manages the `ractor_cluster` sessions with other nodes: which are connected, which side dials,
+//! and when a dead connection is closed. All streams are already authenticated by the port or the
+//! client. Nothing else listens.
 
 mod dialler;
 mod line;
@@ -19,44 +19,43 @@ use wallaby_links::port::ActorStream;
 use super::post::LETTER_BYTES_MAX;
 use manager::{Command, Manager, Subscription};
 
-/// How large a frame of a session may be, in bytes: a letter and what describes it.
+/// The maximum size of a session frame: a message and its envelope.
 const FRAME_BYTES_MAX: u64 = 2 * LETTER_BYTES_MAX as u64;
 
-/// What sessions are made from.
+/// The configuration of [`Sessions`].
 #[derive(Debug)]
 pub struct SessionsArgs {
-    /// This node's name and boot, `NAME#BOOT`.
+    /// This node's incarnation, `NAME#BOOT`.
     pub name: String,
-    /// What tells this node from all others beside its name.
+    /// The host part of this node's `ractor_cluster` name.
     pub hostname: String,
-    /// What all nodes of the cluster know (beside the certificate, which they must show first).
+    /// The shared cookie that `ractor_cluster` checks after the TLS handshake.
     pub cookie: String,
     /// The client that dials.
     pub peers: Peers,
-    /// The connections that others dialled.
+    /// Incoming connections.
     pub streams: mpsc::Receiver<ActorStream>,
 }
 
-/// Why there are no sessions.
+/// Why sessions cannot be started.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionsError {
-    /// A name cannot be told from others on the wire.
+    /// A name is empty or contains the `@` separator.
     #[error("{field} is {value:?}, expected a name that is not empty and has no @")]
     Name {
-        /// Which.
+        /// Which name is invalid.
         field: &'static str,
-        /// What it is.
         value: String,
     },
-    /// The actors' node cannot be started.
+    /// The `ractor_cluster` node cannot be started.
     #[error("cannot start the actor node: {0}")]
     Start(#[from] SpawnErr),
 }
 
-/// What changed.
+/// A session with a node came up or went down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionChange {
-    /// Letters to this node (`NAME#BOOT`) arrive from now on.
+    /// Messages to this node (`NAME#BOOT`) get through from now on.
     Up(String),
     /// There is no session with this node any more.
     Down(String),
@@ -68,7 +67,7 @@ pub struct Sessions {
     _end: End,
 }
 
-/// Ends the manager and the actors' node.
+/// Stops the manager and the `ractor_cluster` node when dropped.
 struct End {
     manager: AbortHandle,
     node: ActorRef<NodeServerMessage>,
@@ -82,11 +81,11 @@ impl Drop for End {
 }
 
 impl Sessions {
-    /// Starts the actors' node: takes what others dialled from `streams`, and dials whom
-    /// [`Sessions::keep`] names.
+    /// Starts the `ractor_cluster` node. It accepts the connections in `streams`, and dials the
+    /// nodes passed to [`Sessions::keep`].
     ///
     /// # Errors
-    /// A name does not serve, or the actors' node cannot be started.
+    /// A name is invalid, or the node cannot be started.
     pub async fn start(args: SessionsArgs) -> Result<Self, SessionsError> {
         let SessionsArgs { name, hostname, cookie, peers, streams } = args;
         for (field, value) in [("the node's name", &name), ("its host name", &hostname)] {
@@ -98,7 +97,7 @@ impl Sessions {
         let (notes, noted) = mpsc::unbounded_channel();
         let subscription = Box::new(Subscription::new(notes.clone()));
         let id = "wallaby-sessions".to_owned();
-        // The node has only just started: it takes messages.
+        // The node has only just started, so this cannot fail.
         let _ = node.cast(NodeServerMessage::SubscribeToEvents { id, subscription });
         let (commands, commanded) = mpsc::unbounded_channel();
         let manager = Manager::new(name, node.clone(), peers, notes);
@@ -112,21 +111,21 @@ impl Sessions {
         Ok(Self { commands, _end: End { manager, node } })
     }
 
-    /// Keeps a session with the node `name` (`NAME#BOOT`) at `address` (`host:port`) until
-    /// [`Sessions::drop`]: dials again and again, every 100 to 200 ms at first and every 2 s at
-    /// last. Of two nodes that one dials whose name is the smaller, so there are no two sessions.
+    /// Maintains a session with the node `name` (`NAME#BOOT`) at `address` (`host:port`) until
+    /// [`Sessions::drop`]. Redials with jittered backoff, from 100–200 ms up to 2 s. Only the node
+    /// with the smaller name dials, so a pair has one session.
     pub fn keep(&self, name: impl Into<String>, address: impl Into<String>) {
         let _ = self.commands.send(Command::Keep { name: name.into(), address: address.into() });
     }
 
-    /// Ends the session with the node `name` (`NAME#BOOT`) at once, and dials it no more. The node
-    /// itself may still dial.
+    /// Ends the session with the node `name` (`NAME#BOOT`) at once, and stops dialling it. That
+    /// node may still dial this one.
     pub fn drop(&self, name: &str) {
         let _ = self.commands.send(Command::Drop { name: name.to_owned() });
     }
 
-    /// What changes from now on, beginning with an [`SessionChange::Up`] for every session that
-    /// there is. They end if the actors' node does, and with it every session.
+    /// Subscribes to session changes, starting with a [`SessionChange::Up`] for each existing
+    /// session. The channel closes if the `ractor_cluster` node stops, which ends every session.
     #[must_use]
     pub fn events(&self) -> mpsc::UnboundedReceiver<SessionChange> {
         let (observer, events) = mpsc::unbounded_channel();
@@ -141,7 +140,7 @@ impl fmt::Debug for Sessions {
     }
 }
 
-/// The actors' node without its own listener, which would accept anybody on this machine.
+/// Starts the `ractor_cluster` node without its own listener, which would accept any local process.
 async fn start_node(
     name: &str,
     hostname: String,
@@ -152,7 +151,7 @@ async fn start_node(
         .with_listen_addr(std::net::Ipv4Addr::LOCALHOST.into())
         .with_max_inbound_frame_size(FRAME_BYTES_MAX);
     let (node, ended) = Actor::spawn(None, server, ()).await?;
-    // It restarts a listener that ends, unless it no longer supervises it.
+    // Unlink the listener first, or the node would restart it.
     for listener in node.get_cell().get_children() {
         listener.unlink(node.get_cell());
         listener.kill();

@@ -1,6 +1,6 @@
-//! A node in a process of its own. Actors' registries are of a process, so every node is one: this
-//! test's own program, started again with the test [`second_process`] alone, told what to do by
-//! lines on its standard input, telling what happens by lines on its standard output.
+//! A test node in its own process, because actor registries are per process. It runs this test
+//! binary again with only [`second_process`], takes commands on standard input, and reports events
+//! on standard output.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
@@ -22,12 +22,12 @@ const NAME: &str = "WALLABY_TEST_SESSIONS_NAME";
 const LISTEN: &str = "WALLABY_TEST_SESSIONS_LISTEN";
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The node.
+/// A handle to the child process.
 pub(super) struct Node {
     process: Child,
     input: ChildStdin,
     lines: sync::Receiver<String>,
-    /// Lines that came before the one that was waited for.
+    /// Lines that arrived while waiting for another one.
     early: Vec<String>,
     pub(super) name: String,
     pub(super) address: String,
@@ -71,7 +71,7 @@ impl Node {
         writeln!(self.input, "{line}").unwrap();
     }
 
-    /// The next line that begins with `start`.
+    /// Waits for the next line that starts with `start`.
     pub(super) fn hear(&mut self, start: &str) -> String {
         if let Some(place) = self.early.iter().position(|line| line.starts_with(start)) {
             return self.early.remove(place);
@@ -89,14 +89,15 @@ impl Node {
         }
     }
 
-    /// What came until everything that was said before has been done.
+    /// Waits until all earlier commands are done, and returns the unread lines.
     pub(super) fn all(&mut self) -> Vec<String> {
         self.say("echo done");
         self.hear("done");
         std::mem::take(&mut self.early)
     }
 
-    /// Awaits that nothing happens for so long: what must not happen has no moment to wait for.
+    /// Asserts that no line arrives within `time`. The absence of an event has no condition to wait
+    /// for.
     pub(super) fn hears_nothing_for(&mut self, time: Duration) {
         assert_eq!(self.early, Vec::<String>::new());
         let nothing = self.lines.recv_timeout(time);
@@ -208,7 +209,7 @@ async fn read_inbox(
     }
 }
 
-/// Sends letters that begin with their number, until one is refused.
+/// Sends messages that start with their sequence number, until one is rejected.
 fn send(post: &Post, to: &str, size: &str, times: &str) {
     let size: usize = size.parse().unwrap();
     let mut sent = 0;
@@ -228,7 +229,7 @@ fn send(post: &Post, to: &str, size: &str, times: &str) {
     say(&format!("sent {sent} {end}"));
 }
 
-/// Brings undecodable bytes to a peer's post.
+/// Sends undecodable bytes to a peer's endpoint.
 fn wire(to: &str, byte: u8) {
     for member in ractor::pg::get_members(&format!("wallaby-post/{to}")) {
         let _ = member.send_serialized(ractor::message::SerializedMessage::Cast {

@@ -1,4 +1,4 @@
-//! Sessions and the post between processes; see [`test_node`] for how.
+//! Tests sessions and messaging between processes; see [`test_node`].
 
 #[path = "sessions_test_node.rs"]
 mod test_node;
@@ -94,7 +94,7 @@ fn a_node_that_dies_is_down_at_once_and_its_next_boot_comes_up() {
 #[test]
 fn a_session_that_breaks_is_dialled_again() {
     let (_, mut anna, mut bert) = pair();
-    // Of the two, anna dials; that bert ends the session is to her like any break.
+    // The first node dials. When the second ends the session, that looks like any other failure.
     for _ in 0..3 {
         bert.say("drop anna#1");
         bert.hear("down anna#1");
@@ -112,7 +112,7 @@ fn a_dropped_node_is_dialled_no_more_until_it_is_kept_again() {
     anna.say("drop bert#1");
     anna.hear("down bert#1");
     bert.hear("down anna#1");
-    // Long enough for several dials at the first pauses: nothing to wait for but time itself.
+    // Long enough for several redials at the initial backoff.
     bert.hears_nothing_for(Duration::from_millis(700));
     anna.keep(&bert);
     anna.hear("up bert#1");
@@ -194,7 +194,7 @@ fn another_boot_at_the_address_is_not_taken_for_the_one_that_was_kept() {
     bert.hear("up anna#1");
     anna.say("send bert#1 8 1");
     assert_eq!(anna.hear("sent"), "sent 0 NoSession");
-    // That boot is gone for good, and with it not the session of the other.
+    // Disconnecting the old incarnation must not end the session with the new one.
     anna.keep(&bert);
     anna.say("drop bert#1");
     anna.say("send bert#2 8 1");

@@ -1,4 +1,4 @@
-//! Carries the journal's calls to other voters: HTTP over mutual TLS, addresses from gossip.
+//! Carries Raft RPCs to other members: HTTP over mutual TLS, with addresses from gossip.
 
 use super::operations;
 use crate::directory::Directory;
@@ -8,13 +8,13 @@ use wallaby_core::ids::NodeId;
 use wallaby_journal::{BoxFuture, Call, Transport, TransportError};
 use wallaby_links::peers::{LinkError, Peers};
 
-/// The journal's way to its other members.
+/// The journal's HTTP transport.
 pub(crate) struct RaftLinks {
     pub(crate) peers: Peers,
     pub(crate) directory: Directory,
 }
 
-/// The last part of the path that a call is sent to.
+/// The last path segment of an RPC's endpoint.
 pub(crate) fn call_name(call: Call) -> &'static str {
     match call {
         Call::Append => "append",
@@ -26,7 +26,7 @@ pub(crate) fn call_name(call: Call) -> &'static str {
     }
 }
 
-/// The call of this name.
+/// The RPC with this name.
 pub(crate) fn named_call(name: &str) -> Option<Call> {
     Call::ALL.into_iter().find(|call| call_name(*call) == name)
 }
@@ -45,7 +45,8 @@ impl Transport for RaftLinks {
             let Some(listing) = listing else {
                 return Err(TransportError::Unreachable(format!("{to} has no known address")));
             };
-            // Whoever has this number now says so: a reused address answers for another one.
+            // Name the recipient, so that another node that has reused the address rejects the
+            // call.
             let cluster = cluster.unwrap_or_default();
             let path = operations::raft_call(call_name(call))
                 .query("to", to.0)

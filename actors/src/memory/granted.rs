@@ -1,24 +1,24 @@
-//! What memory the system grants this process: that of its control groups (versions 1 and 2), or of
-//! the machine, less what others need. Reads files of the system and changes none.
+//! The memory available to this process: the limit of its cgroups (v1 or v2) or the machine's
+//! memory, minus headroom. Only reads system files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Where control groups are.
+/// The cgroup mount point.
 const GROUPS: &str = "/sys/fs/cgroup";
 
-/// What is taken for granted where the system does not tell.
+/// The budget if the system reports no limit.
 const UNKNOWN: u64 = 4 << 30;
 
-/// The files that tell a limit, in versions 2 and 1.
+/// The files that hold a memory limit, in cgroups v2 and v1.
 const LIMITS: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
-/// The files that count the processes that were ended for want of memory.
+/// The files that count OOM kills.
 const KILLS: [&str; 2] = ["memory.events", "memory.oom_control"];
 
-/// The bytes that this process may take unless it is told otherwise: three quarters of what its
-/// control group or the machine has. The system keeps files and connections there too, others run
-/// there, and the allocator gives back what is free a little later than it takes what is new.
+/// The default memory budget: three quarters of the cgroup's or the machine's memory. The rest is
+/// for the page cache, socket buffers and other processes, and for memory that the allocator has
+/// not returned yet.
 pub fn granted() -> u64 {
     share(Groups::of_process().limit(), machine())
 }
@@ -27,12 +27,12 @@ fn share(group: Option<u64>, machine: Option<u64>) -> u64 {
     group.into_iter().chain(machine).min().map_or(UNKNOWN, |bytes| bytes / 4 * 3)
 }
 
-/// The bytes at which the system ends the process at the latest.
+/// The hard limit in bytes, at which the OOM killer strikes at the latest.
 pub(super) fn limit() -> Option<u64> {
     Groups::of_process().limit().into_iter().chain(machine()).min()
 }
 
-/// The bytes that this process takes now.
+/// This process's resident set size, in bytes.
 pub(super) fn taken() -> Option<u64> {
     kilobytes(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
@@ -52,7 +52,7 @@ fn kilobytes(text: &str, name: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// The folders of the control groups that hold this process, the innermost first.
+/// The folders of this process's cgroups, innermost first.
 pub(super) struct Groups(Vec<PathBuf>);
 
 impl Groups {
@@ -61,8 +61,8 @@ impl Groups {
         Self::of(&own, Path::new(GROUPS))
     }
 
-    /// `own` is what `/proc/self/cgroup` says: `0::/path` in version 2, `4:memory:/path` in version 1.
-    /// Within a container the path may be that of the host: then only the root is there.
+    /// `own` is the content of `/proc/self/cgroup`: `0::/path` in v2, `4:memory:/path` in v1. In a
+    /// container the path may be the host's, and then only the root folder exists.
     fn of(own: &str, root: &Path) -> Self {
         let mut folders = Vec::new();
         for line in own.lines() {
@@ -79,15 +79,15 @@ impl Groups {
         Self(folders)
     }
 
-    /// The lowest limit of all.
+    /// The lowest limit of all the cgroups.
     fn limit(&self) -> Option<u64> {
         let files = self.0.iter().flat_map(|folder| LIMITS.map(|name| folder.join(name)));
         let texts = files.filter_map(|path| fs::read_to_string(path).ok());
-        // Without a limit there stands `max`, or more than any machine has.
+        // Without a limit the file holds `max`, or a huge number.
         texts.filter_map(|text| text.trim().parse().ok()).min()
     }
 
-    /// How many processes of the innermost group the system has ended for want of memory.
+    /// The number of OOM kills in the innermost cgroup.
     pub(super) fn kills(&self) -> Option<u64> {
         let files = self.0.iter().flat_map(|folder| KILLS.map(|name| folder.join(name)));
         let mut texts = files.filter_map(|path| fs::read_to_string(path).ok());
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn others_keep_their_part() {
         assert_eq!(share(Some(8000), Some(16_000)), 6000);
-        // A group without a limit says more than any machine has.
+        // An unlimited cgroup reports more than any machine has.
         assert_eq!(share(Some(u64::MAX / 2), Some(16_000)), 12_000);
         assert_eq!(share(None, None), UNKNOWN);
         assert_eq!(kilobytes("Foo: 1 kB\nMemTotal:  24000 kB\n", "MemTotal:"), Some(24_576_000));

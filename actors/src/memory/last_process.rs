@@ -1,5 +1,5 @@
-//! What the last process that worked in a folder took of memory, if it did not end in order: a process
-//! that the system ends for want of memory cannot say so itself. Its successor says what is known.
+//! The memory usage of the previous process in a data folder, if it did not shut down cleanly. An
+//! OOM-killed process cannot report that itself, so its successor reports what is known.
 
 use super::granted::{Groups, limit, taken};
 use serde::{Deserialize, Serialize};
@@ -11,24 +11,24 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The file in the folder.
+/// The file name within the data folder.
 const FILE: &str = "process.json";
 
-/// How often a process looks at what it takes.
+/// How often a process samples its memory usage.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A note of how things stood when a process was last seen.
+/// The latest memory sample of a process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Note {
-    /// Bytes that it took.
+    /// The resident set size, in bytes.
     taken: Option<u64>,
-    /// Bytes that it could have.
+    /// The memory limit, in bytes.
     limit: Option<u64>,
-    /// Processes of its control group that the system had ended for want of memory.
+    /// The number of OOM kills in its cgroup so far.
     kills: Option<u64>,
 }
 
-/// A process that did not end in order.
+/// A previous process that did not shut down cleanly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LastProcess {
     note: Note,
@@ -36,14 +36,14 @@ pub struct LastProcess {
 }
 
 impl LastProcess {
-    /// Whether want of memory may have ended it: the system says so, or it took more than half of
-    /// what it could have.
+    /// Whether it may have run out of memory: an OOM kill was counted since, or it used more than
+    /// half of its limit.
     pub fn may_have_lacked_memory(&self) -> bool {
         let much = self.note.taken.zip(self.note.limit).is_some_and(|(it, limit)| it > limit / 2);
         much || self.was_followed_by_a_kill()
     }
 
-    /// A new control group counts from 0: that it counts none then says nothing.
+    /// A new cgroup counts from 0, so `false` does not rule out a kill.
     fn was_followed_by_a_kill(&self) -> bool {
         self.kills_now.zip(self.note.kills).is_some_and(|(now, then)| now > then)
     }
@@ -65,7 +65,7 @@ impl fmt::Display for LastProcess {
     }
 }
 
-/// This process at work in a folder, until it is dropped: that is its end in order.
+/// Records this process's memory usage in a folder. Dropping it marks a clean shutdown.
 #[derive(Debug)]
 pub struct Process {
     path: PathBuf,
@@ -73,15 +73,15 @@ pub struct Process {
 }
 
 impl Process {
-    /// Takes over the folder, which no other process may use: what is known of the last one, unless it
-    /// ended in order.
+    /// Starts recording in a folder that no other process uses. Also returns what is known of the
+    /// previous process, unless it shut down cleanly.
     ///
     /// # Errors
-    /// What the system says if no thread can be started.
+    /// The sampling thread cannot be started.
     pub fn begin(folder: &Path) -> io::Result<(Self, Option<LastProcess>)> {
         let path = folder.join(FILE);
         let last = fs::read(&path).ok().map(|bytes| LastProcess {
-            // Its end may have come while it wrote.
+            // It may have been killed in the middle of a write.
             note: serde_json::from_slice(&bytes).unwrap_or_default(),
             kills_now: Groups::of_process().kills(),
         });
@@ -100,7 +100,7 @@ impl Process {
     }
 }
 
-/// Writes down what the process takes if that has changed by a sixteenth.
+/// Writes a sample if the usage has changed by more than a sixteenth.
 fn write_news(path: &Path, known: &mut Option<u64>) {
     let taken = taken();
     let differs = |known: u64| taken.unwrap_or(0).abs_diff(known) > known / 16;
@@ -119,7 +119,7 @@ impl Drop for Process {
     fn drop(&mut self) {
         if let Some((end, watch)) = self.watch.take() {
             drop(end);
-            // Before it has ended it may write once more.
+            // Join first: the thread may write once more before it exits.
             let _ = watch.join();
         }
         let _ = fs::remove_file(&self.path);

@@ -1,5 +1,5 @@
-//! Appends the leader's records to the journal, in order and outside its mailbox: batches that
-//! come while others are written share the next commit.
+//! Appends the leader's records to the journal in order, outside the scheduler's mailbox. Batches
+//! that arrive during a write share the next commit (group commit).
 
 use super::SchedulerMsg;
 use crate::directory::Directory;
@@ -17,8 +17,8 @@ pub(super) struct Batch {
     pub(super) records: Vec<ClusterRecord>,
 }
 
-/// The appender at work. It ends when this is dropped: what a leader that is gone has decided and
-/// not handed over yet must not come after what its successor begins with.
+/// A handle to the appender task, which is aborted on drop: a former leader's unsubmitted records
+/// must not be appended after its successor has started.
 pub(super) struct Appending {
     pub(super) batches: mpsc::UnboundedSender<Batch>,
     task: AbortHandle,
@@ -40,7 +40,7 @@ pub(super) struct Appender {
 }
 
 impl Appender {
-    /// Starts the task; it ends with what is returned, or after its first failure.
+    /// Starts the task. It ends when the handle is dropped, or after its first failure.
     pub(super) fn start(
         journal: Journal,
         directory: Directory,
@@ -64,7 +64,7 @@ impl Appender {
             let format = self.directory.record_format();
             let records = records.map(|record| encode(record, format)).collect();
             match self.journal.append_in(self.term, records).await {
-                // A leader that is gone needs to know nothing.
+                // A scheduler that has stopped need not be notified.
                 Ok(_) => drop(self.scheduler.cast(SchedulerMsg::Durable(last))),
                 Err(error) => {
                     let _ = self.scheduler.cast(SchedulerMsg::Failed(error));

@@ -1,4 +1,4 @@
-//! What users want of a leader, and what it answers.
+//! Client requests to the leader, and their replies.
 
 use super::SchedulerState;
 use crate::cluster::api_types::WebhookTold;
@@ -15,57 +15,57 @@ use wallaby_core::ids::{Digest, Moment, NodeId, Stamp};
 use wallaby_core::record::{Conclusion, Creation};
 use wallaby_core::study::Phase;
 
-/// For how long a new leader plans nothing before all nodes have reported.
+/// How long a new leader defers data placement while it waits for all nodes to report.
 const REPORTS_WAIT: Duration = Duration::from_secs(5);
 
-/// The other end of a question.
+/// The channel for a request's reply.
 pub(super) type Answered<T> = oneshot::Sender<T>;
 
-/// Where a blob was found, and its stamp there.
+/// A node that holds a blob, and the blob's stamp there.
 pub(crate) type Found = (NodeId, Digest, Stamp);
 
-/// What somebody asks.
+/// A request to the leader.
 pub(crate) enum Question {
-    /// Something, and who asks it: for the diary.
+    /// A request with its author, for the event log.
     By(Author, Box<Question>),
-    /// Where data of these digests and sizes should go; it is kept for an hour.
+    /// Plan the placement of blobs with these digests and sizes. They are reserved for an hour.
     Plan { blobs: Vec<(Digest, u64)>, answer: Answered<Planned> },
-    /// Begin a study whose data is where these nodes say that it is.
+    /// Start a study whose data is on the nodes in `held`.
     Submit { creation: Box<Creation>, priority: u32, held: Vec<Found>, answer: Answered<Submitted> },
     /// Pause, resume, cancel or extend a study.
     Tell { study: StudyId, event: Event, answer: Answered<bool> },
     /// What draining a node would do to running studies.
     DrainWarnings { node: NodeId, answer: Answered<Vec<String>> },
-    /// Set a study's share.
+    /// Set a study's priority.
     Prioritise { study: StudyId, priority: u32, answer: Answered<()> },
-    /// Say something of a study.
+    /// Change a study's label.
     Label { study: StudyId, change: LabelChange, answer: Answered<bool> },
-    /// Note that the address that a study names was told of it.
+    /// Record that a study's webhook was notified.
     Told { study: StudyId, told: WebhookTold, answer: Answered<()> },
-    /// Remove a study; false if it is not over.
+    /// Remove a study; replies `false` if it has not ended.
     Remove { study: StudyId, answer: Answered<bool> },
-    /// Record what an operator decides about members.
+    /// Record an operator's membership change.
     OrderMembers { order: MemberOrder, answer: Answered<()> },
-    /// Let somebody use the cluster from a browser, or let them no more.
+    /// Add, replace or remove a dashboard user.
     SetUser { name: String, user: Option<User>, answer: Answered<()> },
-    /// Let a node leave.
+    /// Drain a node.
     Drain { node: NodeId, answer: Answered<bool> },
-    /// What runs.
+    /// The running units.
     Running(Answered<Vec<(StudyId, Try, Moment)>>),
-    /// How many copies of each study's data are still to be made.
+    /// How many replicas of each study's data are missing.
     Lacking(Answered<BTreeMap<StudyId, Lacking>>),
-    /// Why studies get no further; nothing of those that do.
+    /// Why studies are blocked; omits those that are not.
     Causes(Answered<BTreeMap<StudyId, Vec<Cause>>>),
-    /// The nodes that studies leave out for being slow, and how many times slower they are.
+    /// The nodes that each study excludes as stragglers, with their slowdown factors.
     SlowNodes(Answered<BTreeMap<StudyId, Vec<(String, f64)>>>),
-    /// Say when everything decided so far is durable and ordered.
+    /// Reply once everything decided so far is durable and its commands are sent.
     Settle(Answered<()>),
-    /// What was moved, by study.
+    /// The bytes transferred, by study.
     Traffic(Answered<BTreeMap<StudyId, Moved>>),
 }
 
 impl Question {
-    /// Whether the answer depends on what the nodes have.
+    /// Whether the reply depends on which blobs the nodes hold.
     fn places_data(&self) -> bool {
         match self {
             Question::By(_, question) => question.places_data(),
@@ -74,38 +74,38 @@ impl Question {
     }
 }
 
-/// What a study's data lacks.
+/// How far a study's data is from full replication.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Lacking {
-    /// Copies that are still to be made.
+    /// Replicas that are still to be made.
     pub(crate) copies: u64,
-    /// Nodes for as many copies as are wanted.
+    /// Additional nodes needed to reach the desired number of replicas.
     pub(crate) nodes: u64,
 }
 
-/// Where data should go.
+/// The planned placement of some blobs.
 pub(crate) struct Planned {
     /// The holders of each blob.
     pub(crate) placement: Placement,
-    /// Who has each blob now.
+    /// The nodes that hold each blob now.
     pub(crate) held: Vec<Vec<NodeId>>,
 }
 
-/// What became of a submission.
+/// The result of a submission.
 pub(crate) enum Submitted {
-    /// The study has begun, as the journal tells.
+    /// The study was created, and its record is durable.
     Begun(StudyId),
-    /// There is one of this name, and it is the same.
+    /// The same study already exists under this name.
     Known(StudyId),
-    /// There is one of this name, and it is another one.
+    /// A different study has this name.
     NameTaken,
-    /// Data of it is nowhere.
+    /// This many parts of its data are on no node.
     DataMissing(usize),
 }
 
 impl SchedulerState {
     pub(super) fn asked(&mut self, question: Question) {
-        // What is placed too early is placed without those who have not said yet what they have.
+        // Placing data too early would ignore the nodes that have not reported their blobs yet.
         if question.places_data() && self.is_early() {
             self.early.push(question);
             return;
@@ -203,11 +203,11 @@ impl SchedulerState {
     ) {
         if let Some((study, fingerprint)) = self.leader.coordinator().named(&creation.spec.name) {
             let same = fingerprint == creation.fingerprint;
-            // Its data may have been lost, and its submitter has brought it anew.
+            // Its data may have been lost, and the submitter has uploaded it again.
             for (node, blob, stamp) in held.into_iter().filter(|_| same) {
                 self.take(ClusterEvent::Arrived { node, blob, stamp });
             }
-            // What is known may not be durable yet.
+            // The existing study may not be durable yet.
             let known = if same { Submitted::Known(study) } else { Submitted::NameTaken };
             return self.when_durable(move || drop(answer.send(known)));
         }
@@ -226,7 +226,7 @@ impl SchedulerState {
         self.when_durable(move || drop(answer.send(Submitted::Begun(study))));
     }
 
-    /// False if there is no such node.
+    /// Starts draining a node. Returns `false` if there is no such node.
     fn drain(&mut self, node: NodeId) -> bool {
         let now = self.clock.now();
         let life = self.leader.reachability().life(node);
@@ -239,15 +239,15 @@ impl SchedulerState {
         known
     }
 
-    /// Answers what had to wait, if all nodes have reported by now.
+    /// Handles the deferred requests, if all nodes have reported by now.
     pub(super) fn answer_early_questions(&mut self) {
         if !self.early.is_empty() && !self.is_early() {
             std::mem::take(&mut self.early).into_iter().for_each(|question| self.asked(question));
         }
     }
 
-    /// Whether somebody who is there is still to report to this leader. One that does not for long
-    /// is out of its reach.
+    /// Whether a live node has yet to report to this new leader. After [`REPORTS_WAIT`] such a node
+    /// is assumed to be unreachable.
     fn is_early(&self) -> bool {
         let known = |id: NodeId| self.leader.reachability().life(id).is_some();
         let alive = |listing: &Listing| listing.presence == Presence::Alive;
@@ -256,7 +256,7 @@ impl SchedulerState {
         young && self.directory.all().iter().any(|listing| alive(listing) && silent(listing))
     }
 
-    /// Answers false if the study is over.
+    /// Passes an event to a study. Replies `false` if the study has ended and cannot take it.
     fn tell(&mut self, study: StudyId, event: Event, answer: Answered<bool>) {
         let mut studies = self.leader.coordinator().studies();
         let known = studies.find(|(id, _)| *id == study);
@@ -274,7 +274,7 @@ impl SchedulerState {
         });
     }
 
-    /// Answers as soon as everything decided so far is durable.
+    /// Calls `answer` as soon as everything decided so far is durable.
     fn when_durable(&mut self, answer: impl FnOnce() + Send + 'static) {
         let ticket = self.leader.coordinator().newest_ticket();
         if self.leader.coordinator().is_durable() {

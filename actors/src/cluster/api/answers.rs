@@ -1,10 +1,10 @@
-//! Answers that are not the one hoped for.
+//! Error responses of the node API.
 
 use super::super::api_types::ErrorBody;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 
-/// A refusal, as a sentence.
+/// An error response: a status and a message.
 #[derive(Debug)]
 pub(crate) struct Refusal {
     status: StatusCode,
@@ -16,12 +16,12 @@ impl Refusal {
         Self { status, error: error.into() }
     }
 
-    /// There is no leader to ask, or it does not answer.
+    /// There is no leader, or it does not respond.
     pub(crate) fn no_leader(why: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, why)
     }
 
-    /// A change may have been made, or may still be made: nobody knows yet.
+    /// The change may or may not have been applied, or may still be.
     pub(crate) fn unknown_outcome(why: impl Into<String>) -> Self {
         Self::new(StatusCode::GATEWAY_TIMEOUT, why)
     }

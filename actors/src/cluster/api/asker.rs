@@ -1,4 +1,4 @@
-//! Who sends a request, for the diary: what the client says of itself, and where it is.
+//! Identifies the caller of a request for the event log: its self-reported user, and its address.
 
 use crate::scheduler::Question;
 use axum::extract::{ConnectInfo, FromRequestParts};
@@ -9,14 +9,13 @@ use std::net::SocketAddr;
 use wallaby_core::cluster::diary::Author;
 use wallaby_links::peers::USER_HEADER;
 
-/// The header in which a node that passes a request on names the address that it came from.
+/// The header in which a forwarding node passes on the original client's address.
 const FROM_HEADER: &str = "wallaby-from";
 
-/// Who sends a request.
+/// The caller of a request.
 pub(super) struct Asker(Author);
 
 impl Asker {
-    /// Of a request with these parts.
     pub(super) fn of(parts: &Parts) -> Self {
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let peer = peer.map(|ConnectInfo(peer)| peer.ip().to_string());
@@ -24,12 +23,12 @@ impl Asker {
         Self(Author::new(&text(&parts.headers, USER_HEADER).unwrap_or_default(), &address))
     }
 
-    /// The headers that tell another node of it.
+    /// The headers that identify the caller in a forwarded request.
     pub(super) fn headers(self) -> [(&'static str, String); 2] {
         [(USER_HEADER, self.0.user), (FROM_HEADER, self.0.address)]
     }
 
-    /// The same question, with who asks it.
+    /// Attributes a Scheduler request to this caller.
     pub(super) fn asks(self, question: Question) -> Question {
         Question::By(self.0, Box::new(question))
     }

@@ -1,5 +1,5 @@
-//! The records of the whole journal as they are at one moment, for a backup. Each has its length
-//! before it, as four bytes, the lowest first. Holds no more than a few pieces in memory.
+//! Streams a consistent snapshot of all journal records, for a backup. Each record is prefixed with
+//! its length as a little-endian `u32`. Only a few chunks are held in memory.
 
 use super::answers::Refusal;
 use super::context::ApiContext;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use wallaby_journal::{Export, JournalError};
 
-/// How many pieces are read ahead.
+/// How many chunks are read ahead.
 const PIECES_MAX: usize = 2;
 
 pub(super) async fn records(State(context): State<ApiContext>) -> Result<Response, Refusal> {
@@ -25,7 +25,7 @@ pub(super) async fn records(State(context): State<ApiContext>) -> Result<Respons
     Ok(Response::new(Body::new(Pieces(taken))))
 }
 
-/// Ends with the export, or when nobody wants more.
+/// Sends chunks until the export ends or the client disconnects.
 async fn send(mut export: Export, pieces: mpsc::Sender<Result<Bytes, JournalError>>) {
     loop {
         let piece = match export.next().await {

@@ -75,7 +75,7 @@ async fn change_phase(
     tell(context, study, event, asker, expected).await
 }
 
-/// Tells a study something; `expected` says what is wrong if it is over.
+/// Sends an event to a study. `expected` is the error message if the study cannot accept it.
 async fn tell(
     context: &ApiContext,
     study: StudyId,
@@ -90,7 +90,7 @@ async fn tell(
     Err(Refusal::new(StatusCode::CONFLICT, expected))
 }
 
-/// Makes a change count once, however often it is sent.
+/// An idempotency key, so that a repeated request is applied only once.
 #[derive(Deserialize)]
 pub(super) struct Idempotency {
     key: Option<String>,

@@ -1,4 +1,4 @@
-//! What the handlers of a node's HTTP interface work with.
+//! The shared state of a node's HTTP handlers.
 
 use super::answers::Refusal;
 use super::shards::DataRoots;
@@ -15,10 +15,10 @@ use wallaby_core::ids::NodeId;
 use wallaby_journal::{Journal, Leadership};
 use wallaby_links::peers::Peers;
 
-/// How often it is looked for a leader.
+/// The polling interval while waiting for a leader.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// What a node has that keeps the journal.
+/// The state that only a node with a journal has.
 pub(crate) struct VoterSide {
     pub(crate) journal: Journal,
     pub(crate) history: History,
@@ -36,11 +36,11 @@ struct Inner {
     blobs: Arc<BlobStore>,
     roots: DataRoots,
     voter: OnceLock<VoterSide>,
-    /// The cluster whose leader has written to this node's journal, which is not there.
+    /// The cluster whose leader has tried to replicate to this node, which has no journal yet.
     invited: watch::Sender<Option<ClusterId>>,
 }
 
-/// The context; clones are the same one.
+/// A cheaply cloneable handle to the shared state.
 #[derive(Clone)]
 pub(crate) struct ApiContext(Arc<Inner>);
 
@@ -69,7 +69,7 @@ impl ApiContext {
         Self(Arc::new(inner))
     }
 
-    /// The node keeps the journal from now on.
+    /// Attaches the journal once the node has one.
     pub(crate) fn keep_journal(
         &self,
         journal: Journal,
@@ -80,12 +80,12 @@ impl ApiContext {
         let _ = self.0.voter.set(VoterSide { journal, history, lead });
     }
 
-    /// The leader of a cluster has written to this node's journal.
+    /// Records that a cluster's leader has tried to replicate to this node.
     pub(crate) fn invite(&self, cluster: ClusterId) {
         self.0.invited.send_if_modified(|invited| invited.replace(cluster) != Some(cluster));
     }
 
-    /// The cluster that wants this node to keep its journal.
+    /// Watches for a cluster that wants this node to store its journal.
     pub(crate) fn invitations(&self) -> watch::Receiver<Option<ClusterId>> {
         self.0.invited.subscribe()
     }
@@ -139,23 +139,22 @@ impl ApiContext {
         self.journal().map(|journal| journal.leadership().borrow().clone())
     }
 
-    /// Whether this node leads.
+    /// Whether this node is the leader.
     pub(crate) fn leads(&self) -> bool {
         self.voter().is_some_and(|voter| voter.lead.borrow().term().is_some())
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub(crate) fn leader_listing(&self) -> Option<Listing> {
         let told = self.leadership().and_then(|now| now.leader);
         let told = told.and_then(|leader| self.directory().numbered(leader));
-        // Gossip may still tell of the leader of an earlier term.
+        // Gossip may still name the leader of an earlier term.
         let term = self.leadership().map_or(0, |now| now.term.0);
         let current = |leader: &Listing| leader.number::<u64>(keys::TERM) >= Some(term);
         told.or_else(|| self.directory().leader().filter(current))
     }
 
-    /// All who vote by their names, each with whether it is heard. Nobody if this node keeps no
-    /// journal.
+    /// Each voter's name and whether it is alive. Empty if this node has no journal.
     pub(crate) fn voters_heard(&self) -> Vec<(String, bool)> {
         let voters = self.leadership().map(|now| now.voters).unwrap_or_default();
         let alive = |id| {
@@ -166,7 +165,7 @@ impl ApiContext {
         voters.into_iter().map(|id| (self.name_of(id), heard(id))).collect()
     }
 
-    /// The name of a node, or its number if the name is not known.
+    /// The name of a node, or its id if the name is unknown.
     pub(crate) fn name_of(&self, id: NodeId) -> String {
         let gossiped = self.directory().numbered(id).map(|listing| listing.member.name);
         let recorded = || {
@@ -176,7 +175,7 @@ impl ApiContext {
         gossiped.or_else(recorded).unwrap_or_else(|| id.0.to_string())
     }
 
-    /// Asks the leader, which is here.
+    /// Sends a request to this node's Scheduler. Fails if this node is not the leader.
     pub(crate) async fn ask<T>(
         &self,
         question: impl FnOnce(oneshot::Sender<T>) -> Question,
@@ -192,8 +191,9 @@ impl ApiContext {
         lead.ask(question).await
     }
 
-    /// As [`ApiContext::ask`], of what changes the journal: whoever has the answer finds the change in
-    /// this node's history. Without an answer it may be made all the same, and that is said.
+    /// Like [`ApiContext::ask`], for a request that changes the journal. Provides read-your-writes:
+    /// on success, the change is visible in this node's history. If there is no response, the error
+    /// says whether the change may still have been applied.
     pub(crate) async fn change<T>(
         &self,
         question: impl FnOnce(oneshot::Sender<T>) -> Question,
@@ -204,13 +204,13 @@ impl ApiContext {
         })?;
         if let Some(voter) = self.voter() {
             let applied = *voter.journal.applied().borrow();
-            // A history that ends ends the node.
+            // If the history stops, the node shuts down anyway.
             voter.history.reach(applied).await;
         }
         Ok(answer)
     }
 
-    /// Whether somebody leads, and a node is there that could vote in place of this one.
+    /// Whether there is a leader, and a live node that could replace this one as a voter.
     pub(crate) fn is_replaceable(&self) -> bool {
         let voters = self.leadership().map(|now| now.voters).unwrap_or_default();
         let spare = |listing: &Listing| {
@@ -221,19 +221,19 @@ impl ApiContext {
         self.is_led() && self.directory().all().iter().any(spare)
     }
 
-    /// Whether somebody leads, as far as this node knows.
+    /// Whether there is a leader, as far as this node knows.
     fn is_led(&self) -> bool {
         self.leads() || self.directory().leader().is_some()
     }
 
-    /// Waits until somebody leads.
+    /// Waits until there is a leader.
     pub(crate) async fn wait_for_leader(&self) {
         while !self.is_led() {
             tokio::time::sleep(LOOK).await;
         }
     }
 
-    /// Waits until nobody has led for so long.
+    /// Waits until there has been no leader for `length`.
     pub(crate) async fn wait_until_leaderless(&self, length: Duration) {
         let mut led = Instant::now();
         while led.elapsed() < length {

@@ -1,4 +1,4 @@
-//! The diary, as this node's journal tells it.
+//! Serves the event log from this node's journal.
 
 use super::super::api_types::EventInfo;
 use super::answers::Refusal;
@@ -12,11 +12,11 @@ use tokio::time::{Instant, timeout_at};
 /// How long a reader may wait for the next entry.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// How many entries one answer has.
+/// The maximum number of entries per response.
 const ENTRIES_MAX: usize = 1_000;
 
-/// What a reader asks for: entries from this number on; if there is none yet, the first that comes
-/// within so many milliseconds.
+/// A long-poll query: the entries from number `from` on, waiting up to `wait` milliseconds if there
+/// are none yet.
 #[derive(Deserialize)]
 pub(super) struct Reading {
     #[serde(default)]

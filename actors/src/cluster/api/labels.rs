@@ -1,4 +1,4 @@
-//! What is said of studies, and to whom.
+//! Handlers for study labels and webhook notifications.
 
 use super::super::api_types::WebhookTold;
 use super::answers::Refusal;
@@ -11,7 +11,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use wallaby_core::cluster::label::{LABEL_CHARS_MAX, LabelChange};
 
-/// How many characters the diary has of why a webhook was not told.
+/// The maximum length of a webhook error in the event log.
 const WHY_CHARS_MAX: usize = 200;
 
 pub(super) async fn label(

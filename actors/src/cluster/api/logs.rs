@@ -1,4 +1,4 @@
-//! What the program of a trial has printed: each node has what was printed there.
+//! Serves the output of trials' programs. Each node has only what was printed on it.
 
 use super::answers::Refusal;
 use super::context::ApiContext;
@@ -17,17 +17,17 @@ use tokio::task::JoinSet;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::ids::TrialId;
 
-/// How long a node may take to answer.
+/// How long a node may take to respond.
 const ANSWER: Duration = Duration::from_secs(3);
 
-/// How much is known already.
+/// The byte offset from which to read.
 #[derive(Deserialize)]
 pub(super) struct After {
     #[serde(default)]
     after: u64,
 }
 
-/// What this node has.
+/// The log on this node.
 pub(super) async fn of_this(
     State(context): State<ApiContext>,
     Path((study, trial)): Path<(u32, u32)>,
@@ -39,7 +39,7 @@ pub(super) async fn of_this(
     Ok(read.map_err(|_| none())?.map_err(|_| none())?.into())
 }
 
-/// What all nodes have that are there; `?NODE=BYTES` leaves out what is known of a node already.
+/// The logs of all reachable nodes. `?NODE=BYTES` skips what the client already has from a node.
 pub(super) async fn of_all(
     State(context): State<ApiContext>,
     Path((name, trial)): Path<(String, u32)>,

@@ -1,5 +1,4 @@
-//! Who belongs to the cluster and who votes, and what operators change about it. Answered by the
-//! leader.
+//! Handlers that list and change the cluster's members and voters. They run on the leader.
 
 use super::super::api_types::{MemberInfo, MembersInfo, Role, VotersBody};
 use super::answers::Refusal;
@@ -36,7 +35,7 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Result<Json<Membe
     }))
 }
 
-/// What the journal tells of members, and who votes now.
+/// The members according to the journal, and the current Raft membership.
 fn known(context: &ApiContext) -> Result<(Members, Leadership), Refusal> {
     let voter = context.voter().ok_or_else(|| Refusal::no_leader("this node is not the leader"))?;
     let members = voter.history.read(|catalog| catalog.members().clone());
@@ -68,7 +67,7 @@ fn info(context: &ApiContext, members: &Members, now: &Leadership, node: NodeId)
     }
 }
 
-/// So many nodes are to vote.
+/// Sets the target number of voters.
 pub(super) async fn set_voters(
     State(context): State<ApiContext>,
     JsonBody(body): JsonBody<VotersBody>,
@@ -135,7 +134,7 @@ fn is_online(context: &ApiContext, node: NodeId) -> bool {
     context.directory().numbered(node).is_some_and(|listing| listing.presence != Presence::Left)
 }
 
-/// The node of this name or number, also one that is dead.
+/// The member with this name or id, even if it is offline.
 fn find(
     context: &ApiContext,
     members: &Members,

@@ -1,5 +1,5 @@
-//! `GET /metrics`: what Prometheus reads of a node, from counters, gossip and the journal. On the
-//! node's port, and on another one without encryption if the configuration names it.
+//! `GET /metrics`: a node's Prometheus metrics, from counters, gossip and the journal. Served on
+//! the node's port and, if configured, on a separate unencrypted one.
 
 use super::super::exposition::{CONTENT_TYPE, Kind, Page};
 use super::context::ApiContext;
@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use wallaby_core::study::Phase;
 use wallaby_links::port::PortError;
 
-/// Counts the answers of a node.
+/// Counts HTTP responses by status class.
 pub(super) async fn count_answer(request: Request, next: Next) -> Response {
     let answer = next.run(request).await;
     if let Some(counter) = HTTP_ANSWERS.get(usize::from(answer.status().as_u16() / 100)) {
@@ -26,10 +26,10 @@ pub(super) async fn count_answer(request: Request, next: Next) -> Response {
     answer
 }
 
-/// Answers on an address without encryption, and nothing but metrics, as long as the node runs.
+/// Serves only the metrics on `address`, without encryption, for as long as the node runs.
 ///
 /// # Errors
-/// It cannot be listened on.
+/// The address cannot be bound.
 pub(crate) async fn listen(address: SocketAddr, context: ApiContext) -> Result<(), PortError> {
     let listener = TcpListener::bind(address).await;
     let listener = listener.map_err(|source| PortError { listen: address, source })?;
@@ -59,7 +59,7 @@ fn add_node(page: &mut Page, context: &ApiContext) {
         let (name, help) = ("process_resident_memory_bytes", "Memory used by the process.");
         page.add(Kind::Gauge, name, help, bytes as f64);
     }
-    // What the node tells the others is as good here.
+    // Reuse the values that the node gossips.
     let told = context.directory().named(context.name());
     let number = |key| told.as_ref().and_then(|it| it.number::<f64>(key)).unwrap_or_default();
     let (slots, busy) = (number(keys::SLOTS), number(keys::RUNNING));
@@ -152,7 +152,7 @@ async fn add_studies(page: &mut Page, context: &ApiContext) {
     }
 }
 
-/// Memory that the process takes, as Linux tells it.
+/// The process's resident memory, from Linux's `/proc`.
 fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;

@@ -1,4 +1,4 @@
-//! Questions about nodes. Who is there is answered from gossip, by any node.
+//! Handlers that list and drain nodes. Any node can list them, from gossip.
 
 use super::super::api_types::{NodeInfo, NodeState, Role};
 use super::answers::Refusal;
@@ -24,7 +24,7 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Json<Vec<NodeInfo
     Json(nodes)
 }
 
-/// Refuses to let a voter go whom the others need to be a majority.
+/// Rejects the removal of a voter if the others would have no quorum without it.
 pub(super) fn require_majority_without(
     context: &ApiContext,
     leaving: NodeId,
@@ -59,7 +59,7 @@ fn info(listing: &Listing, leader: Option<NodeId>) -> NodeInfo {
     let there = listing.presence != Presence::Left;
     let role = match listing.value(keys::ROLE) {
         _ if leader == listing.id() && there => Role::Leader,
-        // One that led when it was last heard of leads no more.
+        // Its last gossip may say "leader", but it is not the current one.
         Some("leader" | "voter") => Role::Voter,
         Some("learner") => Role::Learner,
         _ => Role::Trainer,
@@ -76,7 +76,7 @@ fn info(listing: &Listing, leader: Option<NodeId>) -> NodeInfo {
         version: text(keys::VERSION),
         commit: listing.value(keys::COMMIT).map(str::to_owned),
         partitions: listing.number(keys::PARTITIONS).unwrap_or_default(),
-        // What a node said last counts as long as it is there.
+        // A node's last gossiped value counts until it has left.
         running: match listing.presence {
             Presence::Left => 0,
             _ => listing.number(keys::RUNNING).unwrap_or_default(),

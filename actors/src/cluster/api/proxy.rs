@@ -1,4 +1,4 @@
-//! Requests that another node must answer: passed on, and the answer passed back.
+//! Forwards requests that another node must handle, and relays the responses.
 
 use super::super::api_types::BLOB_FROM_HEADER;
 use super::answers::Refusal;
@@ -14,21 +14,20 @@ use bytes::Bytes;
 use std::time::Duration;
 use wallaby_links::peers::LinkError;
 
-/// How long the leader may take to answer. A reader of records waits up to 30 s for the next one.
+/// How long the leader may take to respond. Long polls for records wait up to 30 s.
 const ANSWER: Duration = Duration::from_secs(45);
 
-/// The header of a request that was passed on: it is not passed on again.
+/// Marks a forwarded request, which is never forwarded again.
 const PASSED_ON: &str = "wallaby-passed-on";
 
-/// How long a node may take to say whether it has a blob.
+/// How long a node may take to start responding to a blob request.
 const HAS: Duration = Duration::from_secs(5);
 
-/// Whether a request was passed on by another node.
 fn was_passed_on(headers: &HeaderMap) -> bool {
     headers.contains_key(PASSED_ON)
 }
 
-/// Has the leader answer a request: here, if this node leads.
+/// Handles a request here if this node is the leader, and otherwise forwards it.
 pub(super) async fn by_leader(
     State(context): State<ApiContext>,
     request: Request,
@@ -40,7 +39,7 @@ pub(super) async fn by_leader(
     }
 }
 
-/// As [`by_leader`]; when nobody leads, a voter answers from its own history.
+/// Like [`by_leader`], but without a leader a voter responds from its own history.
 pub(super) async fn by_leader_or_voter(
     State(context): State<ApiContext>,
     request: Request,
@@ -54,8 +53,8 @@ pub(super) async fn by_leader_or_voter(
     }
 }
 
-/// Passes a request on to the leader, and its answer back. The address stays as it is: taken apart
-/// and put together again it might be another one, because names in it are decoded.
+/// Forwards a request to the leader and relays the response. The URI is passed verbatim, because
+/// decoding and re-encoding the names in it could change it.
 async fn to_leader(context: &ApiContext, request: Request) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
     if was_passed_on(&parts.headers) {
@@ -99,8 +98,8 @@ fn pass_back(
     }
 }
 
-/// Answers `GET /v1/blobs/…?anywhere=1` from whichever node has the blob, and tells which one it was.
-/// With `&not=NODE` it is not taken from that node, whose copy is damaged.
+/// Serves `GET /v1/blobs/…?anywhere=1` from any node that has the blob, and names that node in a
+/// header. `&not=NODE` excludes a node whose copy is corrupt.
 pub(super) async fn anywhere(
     State(context): State<ApiContext>,
     request: Request,
@@ -119,7 +118,7 @@ pub(super) async fn anywhere(
             return from(context.name(), answer);
         }
     }
-    // Who may have it, and does not say.
+    // Unreachable nodes that may have the blob.
     let mut silent = Vec::new();
     for Listing { member, presence, .. } in context.directory().all() {
         if member.name == context.name() || is_out(&member.name) {
@@ -144,7 +143,7 @@ pub(super) async fn anywhere(
     Refusal::new(StatusCode::NOT_FOUND, "no live node has this blob").into_response()
 }
 
-/// An answer that tells which node it comes from.
+/// Adds the header that names the blob's source node.
 fn from(name: &str, mut answer: Response) -> Response {
     if let Ok(name) = HeaderValue::from_str(name) {
         answer.headers_mut().insert(BLOB_FROM_HEADER, name);

@@ -15,23 +15,24 @@ use wallaby_core::record::Entry;
 /// How long a reader may wait for the next record.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// About how many bytes of records one answer holds.
+/// The approximate maximum size of the records in one response.
 const RECORDS_BYTES_MAX: usize = 4 << 20;
 
-/// What a reader of records asks for.
+/// A long-poll query for a study's records.
 #[derive(Deserialize)]
 pub(super) struct Reading {
     #[serde(default)]
     from: u64,
     #[serde(default)]
     wait: u64,
-    /// The newest record format that it reads. In the query, because proxies drop headers.
+    /// The newest record format that the client reads. It is in the query because proxies drop
+    /// headers.
     #[serde(default)]
     format: u16,
 }
 
 impl Reading {
-    /// An entry of the history in the reader's format.
+    /// Re-encodes an entry of the history in the client's format.
     fn convert(&self, entry: &[u8]) -> Vec<u8> {
         match Format::at_most(self.format) {
             Format::NEWEST => entry.to_vec(),

@@ -27,7 +27,7 @@ const ANSWER: Duration = Duration::from_secs(15);
 
 type Outcome = watch::Receiver<Option<Result<ShardsAnswer, String>>>;
 
-/// What a node may read, and the requests that it works on.
+/// The paths that a node may read, and its running registration jobs.
 pub(crate) struct DataRoots {
     reader: Arc<dyn ShardReader>,
     jobs: Mutex<BTreeMap<Digest, Outcome>>,

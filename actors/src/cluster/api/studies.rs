@@ -1,5 +1,5 @@
-//! Questions about studies, as the leader answers them; without a leader, a voter answers some of
-//! them from its own history.
+//! Handlers for studies. They run on the leader. Without a leader, a voter serves some of them from
+//! its own history.
 
 use super::super::api_types::{
     BestInfo, CauseInfo, FailureGroup, RunningInfo, StudyInfo, StudyPhase, UnitInfo,
@@ -22,7 +22,7 @@ use wallaby_core::study::Phase;
 
 type Running = Vec<(StudyId, Try, Moment)>;
 
-/// What this node's journal tells. Requests that need it are passed on by nodes that keep none.
+/// This node's history. Nodes without a journal forward the requests that need it.
 pub(super) fn history(context: &ApiContext) -> Result<&History, Refusal> {
     let none = || Refusal::no_leader("this node has no journal");
     context.voter().map(|voter| &voter.history).ok_or_else(none)
@@ -52,7 +52,7 @@ pub(super) async fn show(
     Ok(Json(found.ok_or_else(|| unknown(&context, &name))?))
 }
 
-/// A study that this node does not know. Without a leader it may only not know it yet.
+/// The error for an unknown study. Without a leader, this node's history may only be stale.
 pub(super) fn unknown(context: &ApiContext, name: &str) -> Refusal {
     if context.leads() {
         return Refusal::no_study(name);
@@ -62,14 +62,14 @@ pub(super) fn unknown(context: &ApiContext, name: &str) -> Refusal {
     ))
 }
 
-/// What only a leader knows; nothing if there is none here.
+/// State that only the leader has in memory. Empty if this node is not the leader.
 struct Volatile {
     running: Running,
     moved: BTreeMap<StudyId, Moved>,
     lacking: Option<BTreeMap<StudyId, Lacking>>,
     causes: BTreeMap<StudyId, Vec<Cause>>,
     slow: BTreeMap<StudyId, Vec<(String, f64)>>,
-    /// Why no study at all gets any further.
+    /// The cause that stalls all studies, if there is no quorum.
     of_all: Option<Cause>,
 }
 
@@ -86,7 +86,7 @@ impl Volatile {
     }
 }
 
-/// What a study waits for. Without a majority nothing else matters.
+/// Why a study is stalled. A lost quorum overrides all other causes.
 fn causes(id: StudyId, listed: &Listed, volatile: &Volatile) -> Vec<CauseInfo> {
     if matches!(listed.study.phase, Phase::Ended(_)) {
         return Vec::new();
@@ -96,7 +96,7 @@ fn causes(id: StudyId, listed: &Listed, volatile: &Volatile) -> Vec<CauseInfo> {
     causes.iter().map(CauseInfo::from).collect()
 }
 
-/// Whether an address wants to hear that a study has come to rest, and has not heard of it.
+/// Whether a study has paused or ended, and its webhook has not been notified yet.
 fn untold(listed: &Listed) -> bool {
     let study = &listed.study;
     let document = || serde_json::from_str::<serde_json::Value>(&study.creation.document);
@@ -112,7 +112,7 @@ fn excluded(
 ) -> Vec<ExcludedNode> {
     let node =
         |node, reason: &str, detail| ExcludedNode { node, reason: reason.to_owned(), detail };
-    // A node that is no member any more has no name.
+    // A former member has no name.
     let name = |id: NodeId| Some(catalog.members().named(id)?.name.clone());
     let quarantined = listed.study.health.quarantined();
     let quarantined = quarantined

@@ -22,7 +22,7 @@ use wallaby_core::encoding::decode;
 use wallaby_core::ids::{Digest, NodeId, Stamp};
 use wallaby_core::record::Creation;
 
-/// How long a node may take to say whether it has a blob.
+/// The timeout for asking a node whether it has a blob.
 const HAS: Duration = Duration::from_secs(5);
 
 pub(super) async fn plan(
@@ -57,7 +57,7 @@ pub(super) async fn plan(
     Ok(Json(PlanAnswer { study, holders, missing }))
 }
 
-/// How a study is submitted.
+/// The query parameters of a submission.
 #[derive(Deserialize)]
 pub(super) struct Submission {
     name: Option<String>,
@@ -77,7 +77,7 @@ pub(super) async fn submit(
         creation.spec.name = name;
     }
     let name = creation.spec.name.clone();
-    // Before it is recorded: what no leader can run would end every leader after this one too.
+    // Validate before recording: a study that crashes a leader would crash every later leader too.
     creation.check().map_err(|error| bad(format!("not a study that can be run: {error}")))?;
     let spec = &creation.spec;
     if spec.keep.is_some() || spec.budget.trial_timeout_seconds.is_some() {
@@ -102,7 +102,7 @@ pub(super) async fn submit(
     Ok((status, Json(Created { name, id: u64::from(id.0) })))
 }
 
-/// Where the data of a study lies that its submitter has sent.
+/// Locates the data that a study's submitter has uploaded.
 async fn find_data(context: &ApiContext, creation: &Creation) -> Result<Vec<Found>, Refusal> {
     let blobs: Vec<(Digest, u64)> =
         creation.manifest.blobs().map(|blob| (blob.digest, blob.bytes)).collect();

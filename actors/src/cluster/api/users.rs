@@ -1,4 +1,4 @@
-//! People who may use the cluster from a browser. Whoever asks here has the cluster's secret.
+//! Handlers for dashboard users. Every caller here already holds the cluster's secret.
 
 use super::answers::Refusal;
 use super::asker::Asker;

@@ -1,4 +1,4 @@
-//! What the diary tells clients.
+//! The JSON form of event log entries.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,23 +7,23 @@ use wallaby_core::cluster::diary::Entry;
 /// Something that happened in a cluster. Lists of these are ordered by `number`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventInfo {
-    /// Its number in the diary of the cluster.
+    /// Its number in the cluster's event log.
     pub number: u64,
     /// When it happened, in milliseconds since the epoch on the leader's clock.
     pub at: u64,
-    /// What happened, as a word such as `node-left`.
+    /// The kind of event, such as `node-left`.
     pub kind: String,
-    /// What happened, in words.
+    /// A description of the event.
     pub text: String,
-    /// The name of the node that it is about.
+    /// The name of the affected node.
     pub node: Option<String>,
-    /// The name of the study that it is about.
+    /// The name of the affected study.
     pub study: Option<String>,
-    /// Who asked for it, `user@host`, as the client said.
+    /// The user who requested it, `user@host`, as reported by the client.
     pub user: Option<String>,
-    /// The address from which that was asked.
+    /// The address that the request came from.
     pub address: Option<String>,
-    /// How often the same had happened shortly before without an entry of its own.
+    /// The number of preceding events of this kind that were suppressed.
     pub repeats: u32,
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// `GET /v1/hello`: who a node is.
+/// `GET /v1/hello`: a node's identity and its view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The newest protocol version that it and all nodes that it knows speak.
@@ -13,7 +13,6 @@ pub struct Hello {
     /// The nodes that lack its newest protocol, with their own newest. Left out before 0.4.
     #[serde(default)]
     pub outdated: BTreeMap<String, u32>,
-    /// Its version.
     pub version: String,
     /// Its name.
     pub name: String,
@@ -21,13 +20,11 @@ pub struct Hello {
     pub id: u64,
     /// Its life: nanoseconds since the epoch at its start.
     pub boot: u64,
-    /// For how long it has run.
     pub uptime_millis: u64,
     /// Its cluster, once it has one.
     pub cluster: Option<String>,
-    /// Who votes.
     pub voters: Vec<Voter>,
-    /// The leader's number, if one is known.
+    /// The leader's id, if one is known.
     pub leader: Option<u64>,
     /// The leader's term.
     pub term: u64,
@@ -36,7 +33,7 @@ pub struct Hello {
 /// `GET /v1/journals/CLUSTER/ID`: what is known of a node's journal of this cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalEntries {
-    /// How many entries of the log it had when it was last heard of; `None` if nothing is known.
+    /// Its last known number of log entries; `None` if unknown.
     pub entries: Option<u64>,
     /// Where the node runs, unless it is known to be down. Older releases leave it out.
     pub address: Option<String>,
@@ -51,10 +48,10 @@ pub struct Voter {
     pub name: String,
 }
 
-/// Who belongs to a cluster.
+/// The members of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MembersInfo {
-    /// The cluster's number, 16 hexadecimal digits.
+    /// The cluster's ID, 16 hexadecimal digits.
     pub cluster: String,
     /// How many nodes are to vote.
     pub voters: u32,
@@ -62,7 +59,7 @@ pub struct MembersInfo {
     pub members: Vec<MemberInfo>,
 }
 
-/// A node that belongs to the cluster, there or not.
+/// A member of the cluster, online or not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberInfo {
     /// Its number.
@@ -73,14 +70,14 @@ pub struct MemberInfo {
     pub role: Role,
     /// How it is doing.
     pub state: NodeState,
-    /// When it came, in milliseconds since the epoch.
+    /// When it joined, in milliseconds since the epoch.
     pub since: Option<u64>,
     /// How many entries of the journal it lacks, if it votes.
     pub behind: Option<u64>,
-    /// For how long nothing has been heard of it; `None` if it is there, or if the leader has never
-    /// heard of it.
+    /// How long it has been unresponsive; `None` if it is alive, or if the leader has never seen
+    /// it.
     pub silent_seconds: Option<u64>,
-    /// Whether it votes only for want of others.
+    /// Whether it votes only if there are too few other nodes.
     pub demoted: bool,
 }
 
@@ -91,7 +88,7 @@ pub struct VotersBody {
     pub voters: u32,
 }
 
-/// What a node does in its cluster.
+/// A node's role in its cluster.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -125,19 +122,19 @@ impl fmt::Display for Role {
     }
 }
 
-/// How a node is doing.
+/// A node's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
-    /// Heard of lately.
+    /// Its heartbeats arrive.
     Alive,
-    /// Not heard of for a while; it may come back.
+    /// Its heartbeats are late; it may come back.
     Suspected,
     /// Gone.
     Left,
-    /// Finishes the units at hand and takes no more.
+    /// Finishes its running units and accepts no more.
     Draining,
-    /// Has no room for another checkpoint, and takes no units.
+    /// Has no disk space for another checkpoint, and accepts no units.
     Full,
 }
 
@@ -169,7 +166,7 @@ pub struct NodeInfo {
     pub name: String,
     /// What it does.
     pub role: Role,
-    /// Its process, on its own machine.
+    /// Its process ID on its own machine.
     pub pid: u32,
     /// Units that it runs at the same time.
     pub slots: u32,
@@ -195,15 +192,15 @@ pub struct NodeInfo {
     pub device: Option<String>,
     /// The bytes that it stores.
     pub bytes: u64,
-    /// The bytes of memory that it may take.
+    /// Its memory limit, in bytes.
     pub memory: u64,
-    /// What programs of users find there; `None` if it runs none.
+    /// The environment available to users' programs; `None` if it runs none.
     pub programs: Option<String>,
     /// The GPUs that programs can use there.
     pub gpus: Option<u64>,
     /// The CPU cores that programs can use there.
     pub cpus: Option<u64>,
-    /// Where browsers find its pages: the beginning of an address, whose port may be a range of which
-    /// one is it. `None` if it has none.
+    /// The base URL of its dashboard. The port may be a range that contains the actual port. `None`
+    /// if it has no dashboard.
     pub web: Option<String>,
 }

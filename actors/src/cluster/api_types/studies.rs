@@ -8,7 +8,7 @@ use wallaby_core::cluster::{Cause, Wanted};
 use wallaby_core::ids::{Epoch, PartitionId, SlotId, TrialId};
 use wallaby_core::unit::{Step, Unit};
 
-/// Where a study stands.
+/// A study's phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum StudyPhase {
@@ -16,7 +16,7 @@ pub enum StudyPhase {
     Running,
     /// No unit starts until it is resumed.
     Paused,
-    /// It is over.
+    /// It has ended.
     Ended,
 }
 
@@ -44,14 +44,14 @@ pub struct StudyInfo {
     pub id: u64,
     /// Its name.
     pub name: String,
-    /// Where it stands.
+    /// Its current phase.
     pub phase: StudyPhase,
-    /// Why it is paused, or why it ended, in words.
+    /// Why it is paused, or why it ended.
     pub cause: Option<String>,
-    /// What somebody has asked for.
+    /// The state that a user has requested.
     #[serde(default)]
     pub wanted: WantedPhase,
-    /// Why it gets no further; empty as long as it does.
+    /// Why it is stalled; empty while it makes progress.
     #[serde(default)]
     pub causes: Vec<CauseInfo>,
     /// Its share of the slots is proportional to this, from 1 to 100.
@@ -74,7 +74,7 @@ pub struct StudyInfo {
     pub lag_limit: Option<u32>,
     /// Units that are committed, validations included.
     pub units_done: u64,
-    /// The objective's metric; empty from a node that is too old to tell.
+    /// The objective's metric; empty if the responding node is too old to report it.
     #[serde(default)]
     pub metric: String,
     /// The best trial so far.
@@ -83,24 +83,23 @@ pub struct StudyInfo {
     pub slots_in_use: u32,
     /// Bytes of checkpoints that went from node to node with their trials.
     pub bytes_hopped: u64,
-    /// Bytes that were copied for safety.
+    /// Bytes that were copied as replicas.
     pub bytes_copied: u64,
-    /// Copies of its data that are still to be made, until every part of it lies on as many nodes
-    /// as the cluster's `replicas`, or on all if they are fewer; `None` when nobody leads.
+    /// The data copies still needed to reach the cluster's `replicas`, or one per node if there are
+    /// fewer nodes; `None` without a leader.
     #[serde(default)]
     pub data_lacking: Option<u64>,
-    /// How many more nodes there would have to be for as many copies as the cluster's `replicas`;
-    /// `None` when nobody leads.
+    /// How many more nodes are needed to reach the cluster's `replicas`; `None` without a leader.
     pub nodes_lacking: Option<u64>,
     /// How much of it is done, from 0 to 1.
     pub done: f64,
     /// For how long it has run, in seconds.
     pub seconds: f64,
-    /// What people say of it.
+    /// Its submitter, notes and tags.
     pub label: Label,
-    /// Whether the address that it names is still to be told that it has come to rest.
+    /// Whether its webhook has yet to be notified that it paused or ended.
     pub untold: bool,
-    /// The best objective after more and more trials.
+    /// The best objective so far, by number of trials.
     pub curve: Vec<(u32, f64)>,
     /// When it was created, in milliseconds since the epoch.
     pub created_at: u64,
@@ -138,16 +137,16 @@ impl FailureGroup {
     }
 }
 
-/// Why a study gets no further.
+/// Why a study is stalled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CauseInfo {
-    /// A word for programs: `no_majority`, `data_lost`, `no_space` and others.
+    /// A machine-readable code: `no_majority`, `data_lost`, `no_space` and others.
     pub cause: String,
     /// What is missing.
     pub words: String,
     /// What would help.
     pub help: String,
-    /// The nodes that it is about.
+    /// The affected nodes.
     pub nodes: Vec<String>,
 }
 
@@ -158,7 +157,7 @@ impl From<&Cause> for CauseInfo {
     }
 }
 
-/// What users want of a study; what follows from it may take as long as its running units.
+/// The state that users have requested for a study. Reaching it waits for the running units.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum WantedPhase {
@@ -193,20 +192,20 @@ pub struct BestInfo {
 /// The body of `PUT /v1/studies/NAME/told`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookTold {
-    /// How many records of the study were told of.
+    /// The study's record count at the notification.
     pub records: u64,
-    /// Why the address has not heard of it, if it has not.
+    /// The error, if delivery failed.
     pub why: Option<String>,
 }
 
 /// An element of `GET /v1/studies/NAME/running`, which is ordered by slot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunningInfo {
-    /// Where: `{node, index}`.
+    /// The slot: `{node, index}`.
     pub slot: SlotId,
     /// The node's name.
     pub node: String,
-    /// What.
+    /// The running unit.
     pub unit: UnitInfo,
     /// Since when, in milliseconds since the epoch on the leader's clock.
     pub since: u64,
@@ -247,13 +246,12 @@ pub struct PriorityBody {
     pub priority: u32,
 }
 
-/// What the program of a trial has printed on a node.
+/// The output of a trial's program on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPart {
-    /// The name of the node.
     pub node: String,
-    /// Whole lines that it has printed there, as far as they were asked for.
+    /// Complete lines, starting at the requested offset.
     pub text: String,
-    /// Where the next lines begin, in bytes.
+    /// The byte offset of the next line.
     pub after: u64,
 }

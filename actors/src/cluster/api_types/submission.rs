@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// `POST /v1/studies/plan`: a study that is about to be submitted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanRequest {
-    /// The name that it is to have.
     pub name: String,
     /// The digest of everything that determines its result, 64 hexadecimal digits.
     pub fingerprint: String,
@@ -18,18 +17,17 @@ pub struct PlanRequest {
 pub struct PlannedBlob {
     /// Its BLAKE3, 64 hexadecimal digits.
     pub digest: String,
-    /// Its size.
     pub bytes: u64,
 }
 
-/// The answer to [`PlanRequest`]; both lists are as long as `blobs` was.
+/// The response to [`PlanRequest`]. Both lists have one element per requested blob.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanAnswer {
     /// The name of the study, if there is one of this name and fingerprint already.
     pub study: Option<String>,
-    /// Who is to hold each blob; the first is where to send it.
+    /// The planned holders of each blob. Upload it to the first.
     pub holders: Vec<Vec<Holder>>,
-    /// Whether nobody has it yet.
+    /// For each blob, whether no node has it yet.
     pub missing: Vec<bool>,
 }
 
@@ -42,12 +40,10 @@ pub struct Holder {
     pub api: String,
 }
 
-/// The answer to `POST /v1/studies`: 201 for a new study, 200 for one that was there.
+/// The response to `POST /v1/studies`: 201 for a new study, 200 for an existing one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Created {
-    /// The study's name.
     pub name: String,
-    /// The study's number.
     pub id: u64,
 }
 
@@ -60,7 +56,7 @@ pub struct ShardsRequest {
     pub register: Vec<String>,
 }
 
-/// Its answer.
+/// The response to [`ShardsRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardsAnswer {
     /// Whether the pattern is under the node's `data_roots`.

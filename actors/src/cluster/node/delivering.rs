@@ -1,4 +1,5 @@
-//! Reads letters that come from other nodes, and says seldom which of them nobody can read.
+//! Decodes and dispatches messages from other nodes, with rate-limited warnings for undecodable
+//! ones.
 
 use crate::lead::Lead;
 use crate::mail::{Mail, deliver};
@@ -10,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 use wallaby_core::cluster::{Letter, Life};
 use wallaby_links::complaints::Complaints;
 
-/// Runs until the supervisor ends, or no more letters come.
+/// Runs until the Supervisor stops or the inbox closes.
 pub(super) async fn read_letters(
     mut letters: mpsc::Receiver<(String, Vec<u8>)>,
     supervisor: ActorRef<SupervisorMsg>,

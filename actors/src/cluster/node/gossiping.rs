@@ -1,5 +1,5 @@
-//! Gossip at work: keeps the directory, the sessions and the leader up to date, and tells others
-//! what this node does.
+//! Connects gossip to the node: keeps the directory, the sessions and the leader up to date, and
+//! publishes this node's activity.
 
 use super::super::api_types::Hello;
 use super::super::sessions::{SessionChange, Sessions};
@@ -23,19 +23,19 @@ use wallaby_links::gossip::{Change, Gossip, Member};
 use wallaby_links::peers::{LinkError, Peers};
 use wallaby_links::protocol::Protocols;
 
-/// How long a node whose session has ended may take to answer before gossip is to decide.
+/// The timeout for probing a node whose session has ended. After that, gossip decides.
 const PROBE: Duration = Duration::from_millis(500);
 
-/// How long another node with this node's name may take to answer.
+/// The timeout for contacting another node that has this node's name.
 const NAMESAKE: Duration = Duration::from_secs(3);
 
-/// How often it is asked.
+/// How often that is tried.
 const NAMESAKE_ATTEMPTS: usize = 10;
 
-/// How often what costs some reading is told anew.
+/// How often disk usage is measured and gossiped.
 const STOCKTAKING: Duration = Duration::from_secs(5);
 
-/// What this node tells others; clones tell for the same node.
+/// A cloneable handle that sets this node's gossiped values.
 #[derive(Clone)]
 pub(crate) struct Values(mpsc::UnboundedSender<Saying>);
 
@@ -45,24 +45,24 @@ enum Saying {
 }
 
 impl Values {
-    /// Tells others a value.
+    /// Gossips a value.
     pub(crate) fn set(&self, key: &'static str, value: String) {
         // Gossip ends only with the node.
         let _ = self.0.send(Saying::Set(key, value));
     }
 }
 
-/// The node's gossip.
+/// The node's gossip tasks.
 pub(super) struct Gossiping(Values);
 
-/// A node whose process is dead, and which of its lives that was.
+/// The id and incarnation number of a node whose process has exited.
 pub(super) type Death = (NodeId, u64);
 
 type Led = watch::Receiver<Lead>;
 
 impl Gossiping {
-    /// Takes over gossip; `me` is this node's session. Nodes whose processes are found dead are told
-    /// to `deaths` too, and to `fail` that another node bears this node's name.
+    /// Takes ownership of `gossip`. `me` is this node's incarnation. Nodes whose processes have
+    /// exited are also sent to `deaths`, and a fatal name conflict to `fail`.
     pub(super) fn start(
         mut gossip: Gossip,
         directory: Directory,
@@ -90,7 +90,7 @@ impl Gossiping {
         self.0.clone()
     }
 
-    /// Tells others what the node does, from now on.
+    /// Starts gossiping the node's activity and disk usage.
     pub(super) fn tell_of(
         &self,
         mut activity: watch::Receiver<Activity>,
@@ -129,7 +129,7 @@ impl Gossiping {
         });
     }
 
-    /// Tells others that this node leaves.
+    /// Announces that this node is leaving.
     pub(super) async fn leave(&self) {
         let (done, gone) = oneshot::channel();
         if self.0.0.send(Saying::Leave(done)).is_ok() {
@@ -138,7 +138,7 @@ impl Gossiping {
     }
 }
 
-/// Owns gossip, and says what it is given to say.
+/// Owns the gossip handle and executes commands on it.
 async fn say(gossip: Gossip, mut sayings: mpsc::UnboundedReceiver<Saying>) {
     while let Some(saying) = sayings.recv().await {
         match saying {
@@ -152,7 +152,7 @@ async fn say(gossip: Gossip, mut sayings: mpsc::UnboundedReceiver<Saying>) {
     }
 }
 
-/// Keeps the directory and the sessions as gossip says, and lets the leader look.
+/// Applies membership changes to the directory and the sessions, and notifies the leader.
 async fn follow(
     mut changes: mpsc::UnboundedReceiver<Change>,
     directory: Directory,
@@ -197,7 +197,7 @@ async fn follow(
     }
 }
 
-/// What a node does that finds another one with its name, or with its number.
+/// Resolves conflicts with another node that has this node's name or id.
 #[derive(Clone)]
 struct Namesakes {
     began: Instant,
@@ -208,12 +208,14 @@ struct Namesakes {
 }
 
 impl Namesakes {
-    /// Whether a node has this node's number: then one has a copy of the other one's data folder.
+    /// Whether a member has this node's id, which means that one runs on a copy of the other's data
+    /// folder.
     fn is_number_of(&self, member: &Member) -> bool {
         member.values.get(keys::ID).is_some_and(|id| *id == self.id.0.to_string())
     }
 
-    /// Who runs at an address. Gossip reports a namesake once, so a timeout is retried.
+    /// Asks the node at an address for its identity. Gossip reports a conflict only once, so a
+    /// timeout is retried.
     async fn hello_at(&self, address: &str) -> Option<Hello> {
         let path = operations::hello().path;
         for _ in 0..NAMESAKE_ATTEMPTS {
@@ -226,8 +228,8 @@ impl Namesakes {
         None
     }
 
-    /// The one that came later ends, unless the other one is dead. Clocks may differ: what counts is for
-    /// how long each has run.
+    /// Stops this node if the other one is alive and started earlier. Compares uptimes, because
+    /// clocks may differ.
     async fn meet(self, other: Member) {
         let Some(hello) = self.hello_at(&other.address).await else { return };
         if hello.boot != other.boot {
@@ -259,7 +261,7 @@ fn other_protocol(member: &Member) -> Option<Protocols> {
     protocols_of(member).filter(|theirs| Protocols::own().agree(*theirs).is_none())
 }
 
-/// A session that ends may mean that the process is dead: whoever refuses connections is.
+/// Probes a node when its session ends. A refused connection proves that its process has exited.
 async fn probe(
     mut changes: mpsc::UnboundedReceiver<SessionChange>,
     directory: Directory,
@@ -270,7 +272,7 @@ async fn probe(
     while let Some(change) = changes.recv().await {
         let session = match change {
             SessionChange::Up(_) => {
-                // Letters arrive from now on: whoever has not reported can be asked.
+                // Messages get through now, so the leader can request a missing report.
                 led.borrow().tell(SchedulerMsg::Look);
                 continue;
             }
@@ -286,10 +288,10 @@ async fn probe(
             let hello =
                 peers.request(&member.address, http::Method::GET, &path, Default::default(), PROBE);
             let Err(LinkError::Unreachable { source, .. }) = hello.await else { return };
-            // Only this says that the process is dead, and not that this node cannot ask.
+            // Only a refused connection proves an exit. Other errors may be on this node's side.
             if let (ErrorKind::ConnectionRefused, Some(id)) = (source.kind(), id) {
                 directory.note_death(id);
-                // Who does not vote wants to know of nobody's death.
+                // Nothing reads the channel on a node without a journal.
                 let _ = deaths.try_send((id, member.boot));
             }
             led.borrow().tell(SchedulerMsg::Gone(life));

@@ -1,5 +1,5 @@
-//! Keeps the cluster's journal on this node, from whatever moment on: a founder begins it, a node that
-//! had one goes on with it, and any other one begins when the leader writes to it.
+//! Opens and runs the cluster's journal on this node. The bootstrap node creates it, a node that
+//! had one reopens it, and any other node creates it when the leader starts replicating to it.
 
 use super::gossiping::{Death, Values};
 use super::node_folder::NodeFolder;
@@ -18,16 +18,17 @@ use wallaby_core::cluster::{Belonging, ClusterId};
 use wallaby_journal::{Journal, JournalError};
 use wallaby_links::peers::Peers;
 
-/// For how long nobody must lead before a node goes over to a cluster that continues its own.
+/// How long the cluster must be leaderless before a node moves to its recovered successor.
 const SUCCESSION: Duration = Duration::from_secs(5);
 
-/// For how long a node has only just come back: voters that were given up may elect a leader at once.
+/// For this long after a start, a node moves to a successor without that wait, because abandoned
+/// voters may elect a leader at once.
 const RETURNING: Duration = Duration::from_secs(60);
 
-/// How often such a node looks.
+/// How often it checks for a successor during that period.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What keeping the journal needs.
+/// Manages this node's journal and the tasks that depend on it.
 pub(in crate::cluster) struct Keeper {
     pub(in crate::cluster) assembly: Assembly,
     pub(in crate::cluster) folder: Arc<NodeFolder>,
@@ -38,11 +39,11 @@ pub(in crate::cluster) struct Keeper {
     pub(in crate::cluster) gossip: Values,
     pub(in crate::cluster) api: ApiContext,
     pub(in crate::cluster) lead: watch::Receiver<Lead>,
-    /// How many nodes are to vote in a cluster that this node founds.
+    /// The number of voters, if this node bootstraps a cluster.
     pub(in crate::cluster) voters: u32,
-    /// A voter that has been gone for so long is replaced.
+    /// A voter that has been offline this long is replaced.
     pub(in crate::cluster) replace_after: Duration,
-    /// Nodes whose processes were found dead; taken when the journal begins.
+    /// Nodes whose processes have exited. Taken when the journal is opened.
     pub(in crate::cluster) deaths: Mutex<Option<mpsc::Receiver<Death>>>,
     pub(in crate::cluster) fail: mpsc::Sender<ClusterNodeError>,
 }
@@ -53,12 +54,12 @@ impl Keeper {
         self.api.journal()
     }
 
-    /// The cluster, if the journal tells that it exists.
+    /// The cluster's id, if the journal records that bootstrap is complete.
     pub(in crate::cluster) fn founded(&self) -> Option<ClusterId> {
         self.assembly.history()?.read(|catalog| catalog.members().cluster)
     }
 
-    /// Opens the journal of a cluster, or begins it, and does all that follows from having one.
+    /// Opens or creates a cluster's journal, and starts the tasks that depend on it.
     pub(in crate::cluster) async fn open(
         self: &Arc<Self>,
         cluster: ClusterId,
@@ -71,7 +72,7 @@ impl Keeper {
             Journal::join(&self.folder.journal(), me.node(), Arc::new(transport), known).await;
         let (journal, recovery) = match joined {
             Err(error @ JournalError::Outdated { .. }) => {
-                // Others count on what is missing: what is left is of no use under this number.
+                // Others rely on the missing entries, so this id must not be used again.
                 self.folder.begin_again(boot(), Some(cluster))?;
                 return Err(ClusterNodeError::BeginsAgain(format!(
                     "{error}; this node joins as a new one"
@@ -82,14 +83,14 @@ impl Keeper {
         if let Some(torn) = recovery.torn {
             tracing::warn!(torn, "the journal was not closed cleanly");
         }
-        // Only now: without its journal the number would be given up.
+        // Only now, because a node that is marked as having a journal and has none discards its id.
         self.folder.belong_to(cluster, true)?;
         let told = self.fail.clone();
         let on_error = move |error: HistoryError| {
             let _ = told.try_send(ClusterNodeError::Died(error.to_string()));
         };
-        // Everything that was committed before the last end, at once: who votes, and whether the
-        // cluster exists.
+        // Wait for everything that was committed before the restart, to know the voters and whether
+        // the cluster exists.
         let history = self.assembly.replay(&journal, on_error).await;
         self.gossip.set(keys::CLUSTER, cluster.to_string());
         self.api.keep_journal(journal.clone(), history.clone(), self.lead.clone());
@@ -97,7 +98,7 @@ impl Keeper {
         Ok(journal)
     }
 
-    /// Starts what a node with a journal does beside training.
+    /// Starts the voter management and leadership tasks.
     fn follow(self: &Arc<Self>, cluster: ClusterId, journal: Journal, history: History) {
         let deaths = self.deaths.lock().unwrap_or_else(PoisonError::into_inner).take();
         let voters = Voters::new(VotersArgs {
@@ -120,7 +121,7 @@ impl Keeper {
         });
     }
 
-    /// Begins to keep the journal when a leader writes to this node, until it has one.
+    /// Creates the journal when a leader first replicates to this node, unless it has one by then.
     pub(in crate::cluster) async fn accept_invitation(self: Arc<Self>) {
         let mut invited = self.api.invitations();
         let Ok(cluster) = invited.wait_for(Option::is_some).await.map(|it| *it) else { return };
@@ -130,9 +131,8 @@ impl Keeper {
         }
     }
 
-    /// Ends the node when another cluster continues its own, from a voter that survived, and nobody
-    /// leads its own, or it has only just come back: it begins again as a new node of the other one,
-    /// with the blobs that it has.
+    /// Restarts the node as a new member of a recovered cluster that replaces its own, keeping its
+    /// blobs. It does so once its own cluster is leaderless, or if it has only just started.
     pub(super) async fn follow_successor(self: Arc<Self>, cluster: ClusterId) {
         let of_ours = |listing: &Listing| {
             let after = listing.value(keys::AFTER).and_then(|after| after.parse().ok());

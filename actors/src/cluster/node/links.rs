@@ -1,4 +1,4 @@
-//! What connects a node with others: its port, gossip, sessions, letters.
+//! Sets up a node's networking: its port, gossip, sessions and messaging.
 
 use super::gossiping::{Death, Gossiping};
 use super::node_folder::NodeFolder;
@@ -24,19 +24,19 @@ use wallaby_links::peers::Peers;
 use wallaby_links::port::Port;
 use wallaby_links::tls;
 
-/// How many letters may wait for their actor.
+/// The capacity of the inbox.
 const INBOX_MAX: usize = 1_024;
 
 /// How many authenticated connections may wait for their session.
 const STREAMS_MAX: usize = 64;
 
-/// How many deaths may wait until this node can do something about them.
+/// The capacity of the channel for process exits.
 const DEATHS_MAX: usize = 16;
 
-/// Letters, each with the session that it came from.
+/// Incoming messages, each with its sender's incarnation.
 pub(super) type Inbox = mpsc::Receiver<(String, Vec<u8>)>;
 
-/// A node's links.
+/// A node's network components.
 pub(super) struct Links {
     pub(super) port: Port,
     pub(super) peers: Peers,
@@ -48,7 +48,7 @@ pub(super) struct Links {
     /// The scheduler, while this node leads.
     pub(super) lead: watch::Sender<Lead>,
     pub(super) sessions: Arc<Sessions>,
-    /// Nodes whose processes were found dead; for whoever keeps the journal.
+    /// Nodes whose processes have exited, for the journal manager.
     pub(super) deaths: Option<mpsc::Receiver<Death>>,
     /// Whether all seeds have answered.
     pub(super) seeds: Seeds,
@@ -57,7 +57,7 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Opens them in the life `boot`, and gives back where letters arrive.
+    /// Opens them for incarnation `boot`, and also returns the inbox.
     pub(super) async fn open(
         args: &ClusterNodeArgs,
         boot: u64,
@@ -78,7 +78,7 @@ impl Links {
             (peers.clone(), directory.clone(), Arc::clone(&blobs)),
             DataRoots::new(args.data_roots.clone()),
         );
-        // Before gossip: the system may choose its address, and others must be told.
+        // Bind before starting gossip, because the OS may choose the port that must be advertised.
         let (streams, streamed) = mpsc::channel(STREAMS_MAX);
         let port = Port::bind(args.listen, identity, api::router(context.clone()), streams)?;
         let known_entries = match me.cluster {
@@ -132,7 +132,7 @@ impl Links {
     }
 }
 
-/// What the node gossips with, and first says of itself.
+/// The node's gossip configuration and initial values.
 fn gossip(
     args: &ClusterNodeArgs,
     boot: u64,
@@ -177,7 +177,7 @@ fn gossip(
     }
 }
 
-/// Letters over the post.
+/// Encodes messages in the receiver's format, and sends them through the [`Post`].
 struct Letters(Post, Directory);
 
 impl Mail for Letters {

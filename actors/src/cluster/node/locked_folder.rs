@@ -1,4 +1,4 @@
-//! The data folder of a node. One process at a time uses it, for as long as a file in it is locked.
+//! A node's data folder, protected by a lock file so that only one process uses it.
 
 use super::ClusterNodeError;
 use crate::cluster::identity::{Identity, IdentityError};
@@ -8,25 +8,25 @@ use wallaby_journal::format1;
 use wallaby_util::private;
 use wallaby_util::private::cannot_lock;
 
-/// What stands for a number in the path of a folder that many nodes are started with.
+/// The placeholder for a number, in a path that many nodes share.
 const NUMBER: &str = "{n}";
 
-/// How many folders such a path stands for.
+/// The highest number that is tried for the placeholder.
 const FOLDERS_MAX: u32 = 1_024;
 
 /// A folder that no other process uses.
 #[derive(Debug)]
 pub(super) struct LockedFolder {
     pub(super) path: PathBuf,
-    /// What stands for `{n}` in its path.
+    /// The value of `{n}` in its path.
     pub(super) number: u32,
     _lock: File,
 }
 
 impl LockedFolder {
-    /// Takes the folder of the node `name`. A path with `{n}` stands for the folders with 1, 2, 3 …
-    /// in its place: of these the node takes the one that it had, or else the first that is free. So
-    /// nodes made anew under other names find the data of those before them.
+    /// Locks the folder of the node `name`. In a path with `{n}`, the node takes the number that it
+    /// had before, or else the first free one. So nodes that are recreated under new names find
+    /// their predecessors' data.
     pub(super) fn take(path: &Path, name: &str, secret: &str) -> Result<Self, ClusterNodeError> {
         let Some(text) = path.to_str().filter(|text| text.contains(NUMBER)) else {
             return Self::lock(path, 1);
@@ -35,7 +35,7 @@ impl LockedFolder {
         let owner = |path: &PathBuf| Identity::read(path, secret);
         let owned = |path: &PathBuf| matches!(owner(path), Ok(Some(owner)) if owner.name == name);
         let usable = |path: &PathBuf| match owner(path) {
-            // What cannot be read is told when the folder is taken.
+            // An I/O error is reported when the folder is locked.
             Ok(_) | Err(IdentityError::File { .. }) => true,
             Err(error) => {
                 tracing::warn!(%error, "skipping a data folder");
@@ -106,7 +106,7 @@ mod tests {
         let (b, a) = (take("b"), take("a"));
         assert_eq!((b.1.as_str(), a.1.as_str()), ("2", "1"));
         drop((a, b));
-        // Made anew, under other names.
+        // Recreated under new names.
         let successors = (take("x"), take("y"), take("z"));
         assert_eq!((successors.0.1, successors.1.1, successors.2.1), {
             ("1".to_owned(), "2".to_owned(), "3".to_owned())

@@ -1,4 +1,4 @@
-//! The data folder of a node, and who the node is by what lies there.
+//! A node's data folder, and the identity stored in it.
 
 use super::locked_folder::LockedFolder;
 use super::{ClusterNodeArgs, ClusterNodeError};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use wallaby_core::cluster::ClusterId;
 
-/// What is added to the name of a journal that is of no use to this node any more.
+/// The suffix of a journal that this node must no longer use.
 const SET_ASIDE: &str = "outdated";
 
 /// The data folder of a node that may start.
@@ -18,8 +18,8 @@ pub(in crate::cluster) struct NodeFolder {
 }
 
 impl NodeFolder {
-    /// Takes the folder, and finds out who the node is. One that has had a journal and has lost it
-    /// is a new one: others count on what was stored under its old number.
+    /// Locks the folder and loads the node's identity. A node that has lost its journal gets a new
+    /// id, because others rely on what it stored under the old one.
     pub(in crate::cluster) fn open(
         args: &ClusterNodeArgs,
         boot: u64,
@@ -45,14 +45,13 @@ impl NodeFolder {
                 new()
             }
         };
-        // What is known need not be written: a disk may have no room.
+        // Avoid an unnecessary write, because the disk may be full.
         if known.as_ref() != Some(&me) {
             me.write(&folder.path)?;
         }
         Ok(Self { folder, secret, me: Mutex::new(me) })
     }
 
-    /// Who the node is.
     pub(in crate::cluster) fn me(&self) -> Identity {
         self.me.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -62,7 +61,7 @@ impl NodeFolder {
         &self.folder.path
     }
 
-    /// The node belongs to a cluster, or begins to keep its journal.
+    /// Persists that the node belongs to `cluster` and, if `journal` is set, that it has a journal.
     pub(in crate::cluster) fn belong_to(
         &self,
         cluster: ClusterId,
@@ -78,8 +77,8 @@ impl NodeFolder {
         Ok(())
     }
 
-    /// Gives up its number and its journal; the process must end. It still belongs to `cluster`, if
-    /// there is one.
+    /// Discards the node's id and journal. The process must then restart. The new identity belongs
+    /// to `cluster`, if given.
     pub(in crate::cluster) fn begin_again(
         &self,
         boot: u64,
@@ -87,12 +86,12 @@ impl NodeFolder {
     ) -> Result<(), IdentityError> {
         let me = self.me();
         set_aside(&self.journal())?;
-        // The number must be another one than this life may have drawn.
+        // The id must differ from the one that this incarnation may have generated.
         Identity { cluster, ..Identity::new(&me.name, boot + 1, &self.secret) }
             .write(&self.folder.path)
     }
 
-    /// The journal.
+    /// The path of the journal.
     pub(in crate::cluster) fn journal(&self) -> PathBuf {
         journal_of(&self.folder.path)
     }
@@ -102,7 +101,7 @@ impl NodeFolder {
         self.folder.path.join("blobs")
     }
 
-    /// The folder that tells, after a crash, what was under way.
+    /// The folder that records the running units, for use after a crash.
     pub(in crate::cluster) fn running(&self) -> PathBuf {
         self.folder.path.join("running")
     }
@@ -112,7 +111,7 @@ fn journal_of(folder: &Path) -> PathBuf {
     folder.join("journal.redb")
 }
 
-/// Keeps a journal that this node must not use any more where a person finds it.
+/// Renames a journal that this node must no longer use, so that an operator can still find it.
 fn set_aside(journal: &Path) -> Result<(), IdentityError> {
     let aside = journal.with_extension(format!("redb.{SET_ASIDE}"));
     match std::fs::rename(journal, &aside) {

@@ -1,6 +1,6 @@
-//! Makes a data folder whose journal has this node as its only voter and tells what another journal
-//! told: that of a backup, or that of this node, when the other voters are gone for good. No node
-//! may use the folder meanwhile.
+//! Forced recovery: builds a data folder with this node as the only voter, from the records of
+//! another journal. That is a backup's, or this node's own when the other voters are permanently
+//! lost. No node may use the folder meanwhile.
 
 use super::locked_folder::LockedFolder;
 use super::{ClusterNodeError, boot};
@@ -19,37 +19,31 @@ use wallaby_util::atomic_file::{self, Durability};
 /// The journal's name in the data folder.
 const JOURNAL: &str = "journal.redb";
 
-/// Under this name the journal stays that had other voters.
+/// The name under which the previous journal is kept.
 const FORMER: &str = "journal.redb.before-recovery";
 
 /// Records in one commit.
 const BATCH: usize = 1_000;
 
-/// Why there is no such folder.
+/// Why a forced recovery failed.
 #[derive(Debug, Error)]
 pub enum RefoundingError {
-    /// The folder, its identity or its blobs refuse.
+    /// The folder, its identity or its blobs cannot be used.
     #[error(transparent)]
     Node(#[from] ClusterNodeError),
-    /// A journal refuses.
+    /// A journal cannot be read or written.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// Something lies in the folder that would be lost.
+    /// The folder holds data that would be lost.
     #[error(
         "{path} already holds a node's data, expected an empty or new folder",
         path = path.display()
     )]
-    Occupied {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// It goes on without the others already.
+    Occupied { path: PathBuf },
+    /// The node has already been recovered.
     #[error("node {name:?} is already the only voter: start it")]
-    Alone {
-        /// The node.
-        name: String,
-    },
-    /// The cluster goes on without this node.
+    Alone { name: String },
+    /// The cluster still has a leader and a quorum.
     #[error(
         "no recovery is needed: {leader} is the leader of this cluster, and {there} of its \
          {voters} voters are online; start this node to rejoin"
@@ -57,36 +51,31 @@ pub enum RefoundingError {
     Lives {
         /// The name of the leader.
         leader: String,
-        /// How many voters are there.
+        /// The number of online voters.
         there: usize,
-        /// How many vote.
+        /// The total number of voters.
         voters: usize,
     },
-    /// There is nothing to begin anew with.
+    /// There is no journal to recover from.
     #[error(
         "{path} has no journal of node {name:?}: the node was never a voter with this folder",
         path = path.display()
     )]
-    NoJournal {
-        /// The folder.
-        path: PathBuf,
-        /// The node.
-        name: String,
-    },
+    NoJournal { path: PathBuf, name: String },
 }
 
-/// Whose folder it is.
+/// The node whose folder is recovered.
 #[derive(Debug, Clone, Copy)]
 pub struct Founder<'a> {
     /// The data folder.
     pub data: &'a Path,
     /// The node's name.
     pub name: &'a str,
-    /// What the cluster's secret is known by.
+    /// The fingerprint of the cluster's secret.
     pub secret: &'a str,
 }
 
-/// A folder whose journal is being written.
+/// A forced recovery in progress: a folder whose new journal is being written.
 pub struct Refounding {
     folder: LockedFolder,
     me: Identity,
@@ -99,7 +88,7 @@ pub struct Refounding {
 }
 
 impl Refounding {
-    /// Begins in a folder that holds no node's data yet.
+    /// Starts a recovery in a folder that holds no node's data.
     ///
     /// # Errors
     /// [`RefoundingError`].
@@ -114,8 +103,8 @@ impl Refounding {
         Self::begin(folder, Identity::new(&name, boot(), secret), Term(0)).await
     }
 
-    /// Begins in the folder of a voter that has survived the others, with all that its journal tells;
-    /// also gives the encoded records.
+    /// Starts a recovery in the folder of a surviving voter, copying all records of its journal.
+    /// Also returns the encoded records.
     ///
     /// # Errors
     /// [`RefoundingError`].
@@ -146,7 +135,7 @@ impl Refounding {
         term: Term,
     ) -> Result<Self, RefoundingError> {
         let aside = folder.path.join(format!("{JOURNAL}.new"));
-        // Left by one that was interrupted.
+        // Left over from an interrupted recovery.
         absent_or(fs::remove_file(&aside)).map_err(|source| trouble(&aside, source))?;
         let (journal, _) = Journal::open(&aside, me.node()).await?;
         Ok(Self { folder, me, journal, aside, term, is_done: false })
@@ -163,8 +152,8 @@ impl Refounding {
         Ok(())
     }
 
-    /// Says so if this was done before, and the node has not been started since: the others would not
-    /// find their way to a second successor.
+    /// An error if the node was already recovered and has not been started since. Other nodes could
+    /// not follow a chain of two successors.
     pub fn needless(&self) -> Option<RefoundingError> {
         let name = self.me.name.clone();
         self.is_done.then_some(RefoundingError::Alone { name })
@@ -179,11 +168,11 @@ impl Refounding {
         Ok(Arc::new(store.map_err(ClusterNodeError::from)?))
     }
 
-    /// Makes the folder that of a node which can be started, and founds another cluster: `members` are
-    /// those of the earlier one. An earlier journal stays beside the new one, under another name.
+    /// Bootstraps the new cluster and installs its journal, so that the node can be started.
+    /// `members` are those of the earlier cluster. An earlier journal is kept under another name.
     ///
     /// # Errors
-    /// The folder is then as it was, except for files aside.
+    /// The folder is then unchanged, except for temporary files.
     pub async fn finish(mut self, members: &Members) -> Result<PathBuf, RefoundingError> {
         let cluster = ClusterId(boot() ^ self.me.id.rotate_left(24));
         // Nodes of the earlier cluster follow a survivor, and not a backup.
@@ -192,7 +181,7 @@ impl Refounding {
         self.append(vec![founded.encode()]).await?;
         (self.me.cluster, self.me.journal) = (Some(cluster), true);
         self.journal.close().await?;
-        // Nodes that have heard the earlier leaders obey none of an earlier term.
+        // Nodes that have seen the earlier leaders ignore any lower term.
         raise_term(&self.aside, self.term)?;
         let journal = self.folder.path.join(JOURNAL);
         let former = self.folder.path.join(FORMER);
@@ -209,10 +198,10 @@ impl Refounding {
         Ok(self.folder.path.clone())
     }
 
-    /// Leaves everything as it was.
+    /// Aborts the recovery and leaves the folder unchanged.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub async fn give_up(self) -> Result<(), RefoundingError> {
         self.journal.close().await?;
         fs::remove_file(&self.aside).map_err(|source| trouble(&self.aside, source).into())
@@ -252,7 +241,7 @@ mod tests {
         begun.finish(&Members::default()).await.unwrap();
         let me = Identity::read(folder.path(), "c").unwrap().unwrap();
         let (journal, _) = Journal::open(&folder.path().join(JOURNAL), me.node()).await.unwrap();
-        // And one that founds the cluster.
+        // Plus the bootstrap record.
         assert_eq!(journal.read(Seq(0)).await.unwrap().len(), 10);
         journal.close().await.unwrap();
         let again = Refounding::in_empty_folder(founder(folder.path())).await;

@@ -1,4 +1,4 @@
-//! What a node that was in a cluster before asks its seeds, before it gossips or opens its journal.
+//! Checks that a returning node makes with its seeds, before it gossips or opens its journal.
 //!
 //! Peers send to the newest process that announces an ID. A copy of a running node's data folder must
 //! therefore be stopped before it announces itself, or it acknowledges records in the original's place.

@@ -1,4 +1,5 @@
-//! Asks the seeds whether this node may take part: gossip alone would only be met with silence.
+//! Probes the seeds over HTTP to learn whether they accept this node. Gossip would only ignore it
+//! silently.
 
 use super::ClusterNodeError;
 use crate::cluster::api_types::Hello;
@@ -14,46 +15,44 @@ use wallaby_core::ids::NodeId;
 use wallaby_links::peers::{LinkError, Peers};
 use wallaby_util::backoff::Backoff;
 
-/// How long a seed may take to answer.
 const ANSWER: Duration = Duration::from_secs(3);
 
-/// How long to wait before a seed that does not answer is asked again.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// For how long nobody must be at a seed until it counts as empty: a node that starts anew is soon back.
+/// How long a seed must refuse connections to count as vacant. A restarting node is back sooner.
 const EMPTY: Duration = Duration::from_secs(5);
 
 /// What is known of a seed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Seed {
-    /// Nothing: it may be cut off.
+    /// Unknown: it may be partitioned.
     Silent,
-    /// Nobody has been there since then, or this node itself.
+    /// Since this time no node has been listening there, except possibly this one.
     Empty(Instant),
     /// A node of this name runs there.
     Runs(String),
-    /// Somebody who does not belong to the cluster.
+    /// It belongs to another cluster, or speaks another protocol.
     Stranger,
 }
 
-/// Who asks.
+/// The context for probing seeds.
 #[derive(Clone)]
 pub(super) struct Asker {
     pub(super) me: NodeId,
     pub(super) peers: Peers,
     /// Whether the node has belonged to a cluster before.
     pub(super) belongs: bool,
-    /// Where the node hears that it must end.
+    /// The channel for fatal errors.
     pub(super) fail: mpsc::Sender<ClusterNodeError>,
 }
 
-/// The seeds other than this node, each of which is asked until it answers.
+/// The status of the seeds other than this node. Each is probed until it responds.
 #[derive(Debug, Clone)]
 pub(super) struct Seeds(Arc<Mutex<BTreeMap<String, Seed>>>);
 
 impl Seeds {
-    /// Asks all seeds but this node's own address, `own`. A new node ends if one of them has another
-    /// secret or speaks another protocol: that one will not change its mind.
+    /// Starts probing all seeds except this node's address, `own`. A new node fails if one of them
+    /// has another secret or protocol, because retrying would not help.
     pub(super) fn ask(asker: &Asker, own: &str, seeds: &[String]) -> Self {
         let others = seeds.iter().filter(|seed| *seed != own);
         let others: BTreeMap<String, Seed> =
@@ -66,7 +65,8 @@ impl Seeds {
         seeds
     }
 
-    /// Whether of each seed it is known that no node runs there, or gossip tells of its node.
+    /// Whether every seed is resolved: no node of this cluster runs there, or its node is known by
+    /// gossip.
     pub(super) fn are_known(&self, directory: &Directory) -> bool {
         let everybody = directory.everybody();
         let seeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -86,13 +86,13 @@ impl Seeds {
         }
     }
 
-    /// Whether another node has let this one in.
+    /// Whether any seed has accepted this node.
     fn have_answered(&self) -> bool {
         let seeds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         seeds.values().any(|seed| matches!(seed, Seed::Runs(_)))
     }
 
-    /// Asks one seed until it answers.
+    /// Probes one seed until it responds.
     async fn ask_one(self, asker: Asker, seed: String) {
         let mut backoff = Backoff::constant(AGAIN);
         while !asker.fail.is_closed() {
@@ -106,20 +106,20 @@ impl Seeds {
                         tracing::warn!(seed, "a seed is not a node of this cluster: {refusal}");
                         return self.note(&seed, Seed::Stranger);
                     }
-                    // Whoever would hear it has ended already.
+                    // If the channel is closed, the node has already stopped.
                     let _ = asker.fail.send(ClusterNodeError::Refused(refusal)).await;
                     return;
                 }
             }
-            // It is not there yet.
+            // The seed is not up yet.
             tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 }
 
 impl Asker {
-    /// Asks at every address of a seed. `Err` with the words of one that refuses this node, if no other
-    /// one answers.
+    /// Probes every address of a seed. Returns the error of one that rejects this node, if no other
+    /// one responds.
     async fn look_at(&self, seed: &str) -> Result<Seed, String> {
         let (mut refusal, mut silent) = (None, false);
         let addresses = addresses_of(seed).await;
@@ -149,7 +149,7 @@ impl Asker {
     }
 }
 
-/// All addresses that a name has now: that of a service of containers stands for each of them.
+/// All current addresses of a name. A container service's name resolves to every container.
 pub(super) async fn addresses_of(seed: &str) -> Vec<String> {
     let found = tokio::net::lookup_host(seed).await;
     found.map_or_else(|_| Vec::new(), |all| all.map(|address| address.to_string()).collect())

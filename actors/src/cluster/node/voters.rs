@@ -1,6 +1,6 @@
-//! What a node with a journal does beside training and leading: tells others of its role, has another
-//! leader elected when the leader is dead, and makes the changes of voters that core wants while it
-//! leads.
+//! The background task of a node with a journal. It gossips the node's role, starts an election
+//! when the leader's process has exited, and, on the leader, applies the voter changes that core
+//! plans.
 
 use super::gossiping::{Death, Values};
 use crate::directory::{Directory, Listing, Presence, keys};
@@ -15,19 +15,17 @@ use wallaby_core::encoding::encode;
 use wallaby_core::ids::NodeId;
 use wallaby_journal::{Journal, JournalError, Leadership};
 
-/// How often a leader looks whether the voters are those that should vote.
+/// How often a leader checks the set of voters.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// The same as long as the cluster is being founded.
 const LOOK_WHILE_FOUNDED: Duration = Duration::from_millis(50);
 
-/// While the cluster is being founded, a voter that has been gone for so long is replaced.
+/// During bootstrap, a voter that has been offline this long is replaced.
 const REPLACE_WHILE_FOUNDED: Duration = Duration::from_secs(10);
 
-/// Whoever lacks fewer entries of the log has caught up: they come within a moment.
+/// A node that lacks at most this many log entries counts as caught up.
 const BEHIND_MAX: u64 = 64;
 
-/// What a voter needs for that.
 pub(super) struct VotersArgs {
     pub(super) cluster: ClusterId,
     pub(super) journal: Journal,
@@ -35,22 +33,22 @@ pub(super) struct VotersArgs {
     pub(super) directory: Directory,
     pub(super) gossip: Values,
     pub(super) lead: watch::Receiver<Lead>,
-    /// How many nodes are to vote, if nothing else is recorded.
+    /// The target number of voters until bootstrap has recorded one.
     pub(super) voters: u32,
-    /// A voter that has been gone for so long is replaced.
+    /// A voter that has been offline this long is replaced.
     pub(super) replace_after: Duration,
-    /// Nodes whose processes were found dead.
+    /// Nodes whose processes have exited.
     pub(super) deaths: mpsc::Receiver<Death>,
 }
 
-/// How often it is said that a change cannot be made.
+/// The minimum interval between warnings about a failed change.
 const SAY: Duration = Duration::from_secs(30);
 
-/// The task.
+/// The state of the voter management task.
 pub(super) struct Voters {
     args: VotersArgs,
     since: Instant,
-    /// When a change was last begun of which it is said if it fails.
+    /// When the last change whose failure is logged as a warning was started.
     said: Option<Instant>,
 }
 
@@ -74,14 +72,14 @@ impl Voters {
                 death = self.args.deaths.recv(), if deadly => match death {
                     Some((dead, boot)) => if self.should_succeed(&now, dead, boot) {
                         tracing::info!(leader = dead.0, "the leader is dead: starting an election");
-                        // A journal that has stopped says so above.
+                        // A stopped journal ends the loop above.
                         let _ = self.args.journal.elect().await;
                     },
                     None => deadly = false,
                 },
                 () = tokio::time::sleep(if founded { LOOK } else { LOOK_WHILE_FOUNDED }) => {
                     if now.me && change.as_ref().is_none_or(JoinHandle::is_finished) {
-                        // On its own: a change that is dropped halfway stays halfway.
+                        // In its own task, because a cancelled change would stay half done.
                         change = self.next_step(&now, founded);
                     }
                 }
@@ -89,7 +87,7 @@ impl Voters {
         }
     }
 
-    /// Tells others what this node is, so that they find the leader.
+    /// Gossips this node's role, so that others find the leader.
     fn tell(&self, now: &Leadership, founded: bool) {
         let VotersArgs { journal, gossip, lead, .. } = &self.args;
         gossip.set(keys::FOUNDED, if founded { keys::YES } else { "no" }.to_owned());
@@ -106,16 +104,17 @@ impl Voters {
         }
     }
 
-    /// Whether this node should stand for election because this life of another is dead. The news may
-    /// be older than another start. Of more than three voters several could be elected one after the
-    /// other in the same term if all stood at once: they wait until the leader is missed.
+    /// Whether this node should start an election because this incarnation of the leader has
+    /// exited. The report may predate a restart. With more than three voters, simultaneous
+    /// candidates could be elected one after another in the same term, so they wait for the
+    /// election timeout instead.
     fn should_succeed(&self, now: &Leadership, dead: NodeId, boot: u64) -> bool {
         let newest = self.args.directory.numbered(dead).map(|listing| listing.member.boot);
         let current = newest.is_none_or(|newest| newest == boot);
         now.leader == Some(dead) && current && now.voters.len() <= 3
     }
 
-    /// Makes the next change of voters, or records that the cluster exists.
+    /// Starts the next voter change, or records that bootstrap is complete.
     fn next_step(&mut self, now: &Leadership, founded: bool) -> Option<JoinHandle<()>> {
         let members = self.args.history.read(|catalog| catalog.members().clone());
         let wanted = if founded { members.voters } else { self.args.voters };
@@ -148,14 +147,14 @@ impl Voters {
         Some(tokio::spawn(make(journal, change, says)))
     }
 
-    /// All nodes that could vote, and all that do.
+    /// Observations of all voters and all candidates.
     fn seen(&self, now: &Leadership, founded: bool) -> Vec<Seen> {
         let everybody = self.args.directory.everybody();
         let belongs = |listing: &Listing| match listing.belonging() {
             Belonging::Member(cluster) | Belonging::Founding(cluster) => {
                 cluster == self.args.cluster
             }
-            // Whoever waits for a cluster that is being founded backs somebody who founds it.
+            // During bootstrap, a node that backs one of our members is a candidate.
             Belonging::None { backs } => {
                 !founded
                     && backs
@@ -176,7 +175,7 @@ impl Voters {
                 gone_millis: match listing {
                     Some(listing) if listing.presence == Presence::Alive => None,
                     Some(listing) => Some(listing.since().as_millis() as u64),
-                    // Not since this node has looked, at least.
+                    // Never seen, so it has been gone at least since this task started.
                     None => Some(self.since.elapsed().as_millis() as u64),
                 },
                 replaced: self.args.directory.is_replaced(node),
@@ -188,9 +187,9 @@ impl Voters {
     }
 }
 
-/// Makes a change. Must not be dropped on the way: a change of voters has two halves, and between them
-/// both the old and the new voters are needed. What a leader that died has left halfway, its successor
-/// completes.
+/// Applies a change. It must not be cancelled: a voter change goes through joint consensus, during
+/// which both the old and the new voters are needed. If the leader dies halfway, its successor
+/// completes the change.
 async fn make(journal: Journal, change: VoterChange, says: bool) {
     let made: Result<(), JournalError> = match change.clone() {
         VoterChange::Follow(node) => journal.add_learner(node).await,

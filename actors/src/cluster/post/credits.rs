@@ -1,5 +1,5 @@
-//! What has come from each sender: how much of it still waits for the inbox, and how much has been
-//! taken that the sender has not been told of.
+//! The receiver's side of flow control. For each sender, it tracks the queued bytes and the
+//! consumed bytes that have not been credited yet.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,8 +26,8 @@ impl Credits {
         Self { me: me.to_owned(), windows, accounts: Mutex::default() }
     }
 
-    /// Counts a letter that has come; false if it is too much and has to be dropped. A sender is
-    /// told of those as well: they do not wait.
+    /// Counts an incoming message. Returns false if it exceeds the limit and must be dropped.
+    /// Dropped messages are credited too.
     pub(super) fn arrived(&self, from: &str, cost: u64) -> bool {
         let mut room = true;
         self.change(from, |account| {
@@ -41,7 +41,7 @@ impl Credits {
         room
     }
 
-    /// A letter has left the queue.
+    /// A message has left the queue.
     pub(super) fn taken(&self, from: &str, cost: u64) {
         self.change(from, |account| {
             account.waiting = account.waiting.saturating_sub(cost);

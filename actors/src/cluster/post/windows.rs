@@ -1,4 +1,4 @@
-//! How much is under way to each peer: what holds a sender back before its letters pile up.
+//! The sender's side of flow control: the bytes in flight to each peer.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,19 +7,19 @@ use ractor::ActorId;
 
 use super::{PEERS_MAX, WINDOW_BYTES};
 
-/// How many bytes are under way to each peer.
+/// The window of each peer.
 #[derive(Debug, Default)]
 pub(super) struct Windows(Mutex<BTreeMap<String, Window>>);
 
 #[derive(Debug)]
 struct Window {
-    /// The peer's post as its session knows it: another session, another window.
+    /// The peer's endpoint on the current session. A new session starts a new window.
     member: ActorId,
     under_way: u64,
 }
 
 impl Windows {
-    /// Counts a letter to be sent, if there is room for it.
+    /// Reserves `cost` bytes of the window, if they are available.
     pub(super) fn take(&self, to: &str, member: ActorId, cost: u64) -> bool {
         let mut windows = self.lock();
         if windows.len() >= PEERS_MAX && !windows.contains_key(to) {

@@ -1,4 +1,4 @@
-//! Dials one node again and again until there is a session with it, and again when that ends.
+//! Dials one node until there is a session with it, and redials when that session ends.
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use super::line::{self, Lines};
 use super::manager::Note;
 use wallaby_util::backoff::Backoff;
 
-/// How long a connection may take, and its session after that.
+/// The timeouts for opening a connection and, below, for its session to become ready.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
 const READY_MAX: Duration = Duration::from_secs(5);
-/// The first and the longest pause before dialling again; up to as much is added by chance, so
-/// that nodes which lost each other do not dial in step.
+/// The initial and the maximum backoff. Up to as much again is added as jitter, so that nodes do
+/// not redial in lockstep.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Who is dialled, and what that takes.
+/// The task that dials one node.
 pub(super) struct Dialler {
     pub(super) name: String,
     pub(super) address: String,
@@ -31,7 +31,7 @@ pub(super) struct Dialler {
 }
 
 impl Dialler {
-    /// Dials whenever the node is not up, for the first time after `first`. Ends with the manager.
+    /// Dials whenever the session is down, starting after the delay `first`. Ends with the manager.
     pub(super) async fn run(self, mut up: watch::Receiver<bool>, first: Duration) {
         let mut wait = first;
         let mut backoff = Backoff::exponential(PAUSE_FIRST, PAUSE_MAX).with_jitter();
@@ -69,7 +69,7 @@ impl Dialler {
         Ok(label)
     }
 
-    /// What does not pass by itself is said once.
+    /// Warns once about a permanent error. Other errors are logged at debug level.
     fn complain(&self, error: &LinkError, complained: &mut bool) {
         let lasting =
             matches!(error, LinkError::OtherSecret { .. } | LinkError::OtherProtocol { .. });

@@ -1,6 +1,5 @@
-//! The stream under one session. It can be cut from outside, and it ends by itself when nothing
-//! comes for longer than a peer that lives is silent: sessions ping each other every few seconds,
-//! but would never act on a missing answer.
+//! The stream under one session. It can be aborted from outside, and it has a read timeout, because
+//! sessions ping each other every few seconds but never act on a missing response.
 
 use std::future::Future as _;
 use std::io;
@@ -15,17 +14,17 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, Sleep};
 
-/// How long a peer may be silent. Its pings come every 1 to 5 s.
+/// The read timeout. A live peer pings every 1 to 5 s.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// A stream for a session, under a label that names it in what the session reports.
+/// A session's stream, with a label that identifies it in session events.
 pub(super) struct Line {
     label: String,
     read: BoxRead,
     write: BoxWrite,
 }
 
-/// Cuts its line when dropped.
+/// Aborts its stream when dropped.
 #[derive(Debug)]
 pub(super) struct Cut {
     read: oneshot::Sender<()>,
@@ -33,16 +32,16 @@ pub(super) struct Cut {
 }
 
 impl Cut {
-    /// Whether nobody uses the line any more.
+    /// Whether both halves of the stream have been dropped.
     pub(super) fn is_over(&self) -> bool {
         self.read.is_closed() && self.write.is_closed()
     }
 }
 
-/// How many lines have been opened: what labels are made from.
+/// Counts the opened streams, to generate unique labels.
 pub(super) type Lines = Arc<AtomicU64>;
 
-/// A line over `stream` with a label of its own, and what cuts it.
+/// Wraps `stream` with a unique label, and returns it with its guard.
 pub(super) fn open<S>(lines: &Lines, stream: S) -> (Line, Cut)
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
@@ -132,9 +131,9 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for WriteEnd<W> {
     }
 }
 
-/// An error once the line is cut; until then, whoever polls is woken by the cut.
+/// Fails once the stream is aborted. Until then, registers the task to be woken by the abort.
 fn check(cut: &mut oneshot::Receiver<()>, context: &mut Context<'_>) -> io::Result<()> {
-    // A receiver that has had its answer must not be polled again.
+    // A completed receiver must not be polled again.
     if cut.is_terminated() || Pin::new(cut).poll(context).is_ready() {
         return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the session was ended"));
     }

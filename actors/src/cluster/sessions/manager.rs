@@ -1,4 +1,4 @@
-//! Knows every session of this node and who is to be dialled. One task, so that what changes is
+//! Tracks every session of this node, and the nodes to dial. It is a single task, so changes are
 //! reported in one order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,36 +20,36 @@ use super::dialler::Dialler;
 use super::line::{Cut, Lines};
 use crate::cluster::post;
 
-/// How long a node is left alone when another one answered at its address: a boot does not come
-/// back, so this is soon followed by [`super::Sessions::drop`].
+/// How long to wait before redialling when a different incarnation responded at the address. The
+/// expected one never returns, so [`super::Sessions::drop`] follows soon.
 const OTHER_NODE_PAUSE: Duration = Duration::from_secs(30);
 
-/// How long a connection that was accepted may take to become a session.
+/// How long an accepted connection may take to become a session.
 const READY_MAX: Duration = Duration::from_secs(10);
 
-/// How many such connections there may be. Each may hold a frame in memory.
+/// The maximum number of such pending connections. Each may hold a frame in memory.
 const UNREADY_MAX: usize = 32;
 
-/// What the owner of the sessions wants.
+/// A command from the [`super::Sessions`] handle.
 pub(super) enum Command {
     Keep { name: String, address: String },
     Drop { name: String },
     Observe(mpsc::UnboundedSender<SessionChange>),
 }
 
-/// What happened to a line or its session.
+/// An event of a stream or its session.
 pub(super) enum Note {
-    /// A line was dialled for a node; its session follows.
+    /// A stream to a node was dialled. Its session follows.
     Dialled {
         label: String,
         expected: String,
         cut: Cut,
     },
-    /// The session of a line that was dialled did not become ready in time.
+    /// The session of a dialled stream did not become ready in time.
     GivenUp {
         label: String,
     },
-    /// So long ago a line was accepted: if it has no session yet, it is cut.
+    /// An accepted stream has reached its deadline. It is aborted if it has no session yet.
     Overdue {
         label: String,
     },
@@ -59,7 +59,7 @@ pub(super) enum Note {
     Ended(NodeServerSessionInformation),
 }
 
-/// Passes on what the actors' node reports.
+/// Forwards the session events of the `ractor_cluster` node.
 pub(super) struct Subscription(mpsc::UnboundedSender<Note>);
 
 impl Subscription {
@@ -86,7 +86,7 @@ impl NodeEventSubscription for Subscription {
     }
 }
 
-/// All that is known of sessions.
+/// The state of all sessions.
 pub(super) struct Manager {
     me: String,
     node: ActorRef<NodeServerMessage>,
@@ -95,9 +95,9 @@ pub(super) struct Manager {
     notes: mpsc::UnboundedSender<Note>,
     observers: Vec<mpsc::UnboundedSender<SessionChange>>,
     kept: BTreeMap<String, Kept>,
-    /// The lines that are not over, by their labels.
+    /// The open streams, by label.
     held: HashMap<String, Held>,
-    /// What was accepted and is no session yet, by label, with whoever dialled.
+    /// The peer addresses of accepted streams that have no session yet, by label.
     unready: BTreeMap<String, IpAddr>,
     complaints: Complaints<IpAddr>,
     sessions: HashMap<ActorId, Session>,
@@ -105,7 +105,7 @@ pub(super) struct Manager {
     up: BTreeSet<String>,
 }
 
-/// A node that is to be dialled, by a task that ends with this.
+/// A node to dial. Its dialler task is aborted on drop.
 struct Kept {
     address: String,
     up: watch::Sender<bool>,
@@ -118,7 +118,7 @@ impl Drop for Kept {
     }
 }
 
-/// A line, and the node that it was dialled for.
+/// An open stream, and the node that it was dialled for, if any.
 struct Held {
     cut: Cut,
     expected: Option<String>,
@@ -202,13 +202,13 @@ impl Manager {
 
     fn keep(&mut self, name: String, address: String) {
         let known = self.kept.get(&name).is_some_and(|kept| kept.address == address);
-        // Of two nodes one dials.
+        // Only the node with the smaller name dials.
         if !known && self.me < name {
             self.dial(name, address, Duration::ZERO);
         }
     }
 
-    /// Dials a node from now on, in place of an earlier dialler.
+    /// Starts dialling a node, replacing any earlier dialler.
     fn dial(&mut self, name: String, address: String, pause: Duration) {
         let (up, is_up) = watch::channel(self.up.contains(&name));
         let dialler = Dialler {
@@ -293,7 +293,7 @@ impl Manager {
         session.name = Some(name.clone());
         let Some(held) = self.held.get_mut(&session.label) else { return };
         let Some(expected) = held.expected.take_if(|expected| *expected != name) else { return };
-        // The session is as good as one that the other node dialled.
+        // Keep the session, as if the other node had dialled it.
         tracing::info!("connected to {name}, expected {expected}");
         if let Some(address) = self.kept.get(&expected).map(|kept| kept.address.clone()) {
             self.dial(expected, address, OTHER_NODE_PAUSE);
@@ -304,7 +304,7 @@ impl Manager {
         let Some(name) = name_of(report) else { return };
         let Some(session) = self.sessions.get_mut(&report.actor.get_id()) else { return };
         self.unready.remove(&session.label);
-        // One that was ended meanwhile is held no more.
+        // A stream that was aborted meanwhile is no longer tracked.
         session.ready = self.held.contains_key(&session.label);
         session.name = Some(name.clone());
         self.settle(&name);
@@ -319,13 +319,13 @@ impl Manager {
                 post::leave(&name, report.node_id);
                 self.settle(&name);
             }
-            // It never said who it is.
+            // The peer never identified itself.
             (None, Some(peer)) => self.complain(peer, "it does not use the session protocol"),
             (None, None) => {}
         }
     }
 
-    /// Says it if the node came up or went down.
+    /// Notifies the observers if the node's session came up or went down.
     fn settle(&mut self, name: &str) {
         let up = self
             .sessions
