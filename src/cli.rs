@@ -134,7 +134,7 @@ enum Command {
 }
 
 impl Command {
-    /// The diagnostics that it gives without being asked.
+    /// The log filter that applies when `WALLABY_LOG` is not set.
     fn diagnostics(&self) -> &'static str {
         match self {
             Command::Node(_) => node::DIAGNOSTICS,
@@ -157,7 +157,7 @@ struct Overrides {
     set: Vec<String>,
 }
 
-/// Whether there is such a key is for the study file to say.
+/// Checks only the `KEY=VALUE` syntax; the study file parser validates the key.
 fn key_and_value(text: &str) -> Result<String, String> {
     match text.split_once('=') {
         Some((key, _)) if !key.trim().is_empty() => Ok(text.to_owned()),
@@ -266,7 +266,7 @@ pub fn main(registry: Registry) -> ExitCode {
     }
 }
 
-/// An outcome other than an error.
+/// The result of a command: an exit code, or an error to print.
 type Outcome = Result<Code, crate::Error>;
 
 fn acknowledge(ack: &Ack) -> Outcome {
@@ -276,18 +276,18 @@ fn acknowledge(ack: &Ack) -> Outcome {
     Ok(Code::Done)
 }
 
-/// How many characters a line of standard output has, if it is a terminal.
+/// The width of standard output in columns, if it is a terminal.
 fn width() -> Option<usize> {
     let term = console::Term::stdout();
     term.is_term().then(|| term.size().1.into())
 }
 
-/// Writes to standard output; a reader that has gone away is no error.
+/// Writes to standard output. A broken pipe is not an error.
 fn show(text: &str) {
     show_bytes(text.as_bytes());
 }
 
-/// As [`show`], for what is no text of ours.
+/// Like [`show`], for raw bytes.
 fn show_bytes(bytes: &[u8]) {
     use std::io::Write;
     let mut out = std::io::stdout();
@@ -299,10 +299,10 @@ fn show_bytes(bytes: &[u8]) {
     }
 }
 
-/// The first error of standard output, other than a reader that has gone away.
+/// The first error in writing to standard output, other than a broken pipe.
 static NOT_SHOWN: OnceLock<std::io::Error> = OnceLock::new();
 
-/// A command whose output did not arrive has not done what it was asked.
+/// Fails the command if its output could not be written.
 fn shown(code: Code) -> Outcome {
     match NOT_SHOWN.get() {
         None => Ok(code),
@@ -313,10 +313,10 @@ fn shown(code: Code) -> Outcome {
     }
 }
 
-/// The environment variable that chooses diagnostics.
+/// The environment variable that holds the log filter.
 const LOG: &str = "WALLABY_LOG";
 
-/// Diagnostics go to standard error, chosen by `WALLABY_LOG`, for example `wallaby=debug`.
+/// Logs to standard error, filtered by `WALLABY_LOG`, for example `wallaby=debug`.
 fn init_logging(otherwise: &str) {
     let filter = tracing_subscriber::EnvFilter::try_from_env(LOG)
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(otherwise));

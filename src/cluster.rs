@@ -1,5 +1,5 @@
-//! The user's side of a cluster: its configuration, and a client that speaks to its nodes.
-//! What nodes do is `wallaby_actors::cluster`'s affair.
+//! The client side of a cluster: its configuration, and a client for its nodes' API. The nodes
+//! themselves are in `wallaby_actors::cluster`.
 
 pub(crate) mod backup;
 mod choice;
@@ -19,11 +19,11 @@ pub(crate) use records::RemoteStudy;
 use std::sync::LazyLock;
 use tokio::runtime::{Builder, Runtime};
 
-/// What stands below listings that a cluster without a leader gives.
+/// The footer of listings from a cluster without a leader.
 pub(crate) const LEADERLESS: &str =
     "no leader: nothing is recorded until a quorum of the voters is up\n";
 
-/// Waits for a request to a cluster. All share one runtime, which keeps their connections open.
+/// Blocks on a cluster request. All requests share one runtime, which keeps their connections open.
 pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();

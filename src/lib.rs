@@ -1,7 +1,7 @@
 //! Wallaby: fault-tolerant hyper-parameter optimisation by model hopper parallelism.
 //!
-//! The library behind the `wallaby` command. It joins the crates that decide, act, train and
-//! read; it does none of that itself.
+//! The library behind the `wallaby` command. It connects the crates for scheduling, actors,
+//! training and data loading.
 //!
 //! # Bring your own model
 //! Implement [`wallaby_train::Architecture`] for a burn module (or [`wallaby_train::Family`] for

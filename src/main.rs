@@ -1,4 +1,4 @@
-//! The `wallaby` command with the model families that are built in.
+//! The `wallaby` command with the built-in model families.
 
 use mimalloc::MiMalloc;
 use std::process::ExitCode;

@@ -54,7 +54,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_train::Registry;
 
-/// See the module. Clones share their cache and connections.
+/// The operations, on behalf of one caller. Clones share their cache and connections.
 #[derive(Clone)]
 pub(crate) struct Service {
     /// The folder whose runs are listed, and in which new ones start.
@@ -84,7 +84,7 @@ impl Service {
         }
     }
 
-    /// Of a node, which has no local runs.
+    /// The service of a node, which has no local runs.
     pub(crate) fn of_node(folder: PathBuf, cluster: Client, registry: &Registry) -> Self {
         Self { node_folder: Some(folder), ..Self::new(None, Some(cluster), registry) }
     }

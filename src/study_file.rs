@@ -1,10 +1,10 @@
-//! The study file: what a user asks for, checked as a whole before anything runs.
+//! The study file: parsed and validated as a whole before anything runs.
 //!
-//! TOML, or the same as JSON. Every mistake is reported at once, each with its line, its key,
-//! its value, what was expected and, for a misspelling, what was likely meant. Reads text only:
-//! never opens a file, never looks at data.
+//! It is TOML or equivalent JSON. All errors are reported at once, each with its line, key, value,
+//! what was expected, and a suggestion for a misspelling. Works on text only: never opens a file or
+//! reads data.
 //!
-//! The keys, with what each is for, are [`SECTIONS`]; `docs/study-file.md` shows them to users.
+//! [`SECTIONS`] lists and describes the keys; `docs/study-file.md` documents them for users.
 
 mod auto;
 pub(crate) mod budget_section;
@@ -66,22 +66,22 @@ use wallaby_data::{DataError, Problem};
 use wallaby_train::Declared;
 use wallaby_train::DeviceKind;
 
-/// A study as its file describes it, without mistakes and with defaults filled in.
+/// A validated study file, with defaults filled in.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StudyFile {
     /// The study's name.
     pub name: String,
-    /// The root of its randomness.
+    /// The root seed of all its RNGs.
     pub seed: u64,
-    /// Where the data lies and how it is cut.
+    /// The data's location and partitioning.
     pub data: DataSection,
-    /// Every parameter that is not searched, given or by default, for each family.
+    /// Each family's fixed parameters, explicit or default.
     pub models: Models,
-    /// What is searched and how.
+    /// The search space, sampler and policy.
     pub search: Search,
-    /// Runs and tables of trials whose results the search knows from the beginning.
+    /// Runs and tables whose results warm-start the search.
     pub known: Vec<String>,
-    /// What is best, as far as stated.
+    /// The objectives, as far as the file states them.
     pub objective: ObjectiveSection,
     /// When to stop.
     pub budget: Budget,
@@ -91,24 +91,26 @@ pub struct StudyFile {
     pub(crate) program: Option<ProgramSections>,
     /// The dotted keys that the file or an override sets.
     pub(crate) stated: BTreeSet<String>,
-    /// The name of the file, for mistakes found after the data has been read.
+    /// The file's name, for errors that are found after the data is read.
     file: String,
-    /// Where the keys of the data stand in it, for the same.
+    /// The source positions of the `[data]` keys, for the same errors.
     places: data_section::Places,
     /// Its text, if errors are to show their source line.
     source: Option<String>,
-    /// Set until the data has decided what `model.family = "auto"` means.
+    /// Set until `model.family = "auto"` has been resolved from the data.
     auto: Option<auto::Pending>,
 }
 
 impl StudyFile {
-    /// Reads the `text` of the file `name`: JSON if the name ends in `.json`, else TOML. Each of
-    /// `overrides`, `KEY=VALUE` with a dotted key and a TOML value or a bare text, replaces what
-    /// the file says; one that fixes a parameter replaces its search, and the other way round.
-    /// The folder of the data is that of `name`.
+    /// Parses `text`, the content of the file `name`: JSON if the name ends in `.json`, else TOML.
+    /// Data paths are relative to the folder of `name`.
+    ///
+    /// Each override is `KEY=VALUE`, with a dotted key and a TOML value or bare string, and
+    /// replaces the file's value. Fixing a parameter removes it from the search space, and vice
+    /// versa.
     ///
     /// # Errors
-    /// Every mistake in the file and the overrides; of a syntax error only the first.
+    /// All errors in the file and the overrides, but only the first syntax error.
     pub fn parse(
         text: &str,
         name: &str,
@@ -149,8 +151,8 @@ impl StudyFile {
         &self.file
     }
 
-    /// What a data error is about in the file, for its front: `study.toml:7: data.path: `; empty
-    /// if it is about the data itself, which it names.
+    /// The location prefix for a data error, such as `study.toml:7: data.path: `. Empty if the
+    /// error is about the data itself, which it then names.
     pub fn blame(&self, error: &DataError) -> String {
         let Some(key) = data_section::key_of(error) else { return String::new() };
         let place = self.places.get(key).copied().unwrap_or(Origin::File);
@@ -188,10 +190,10 @@ impl StudyFile {
         }
     }
 
-    /// The specification for core, once the data is known: settles the objective.
+    /// Builds core's specification once the data is known, which determines the default objective.
     ///
     /// # Errors
-    /// A metric that a model of `problem` does not report.
+    /// A metric is not reported by models of `problem`.
     pub fn spec(&self, problem: &Problem) -> Result<Spec, Mistakes> {
         let mut report = Report::new(&self.file, SECTIONS);
         let mut objectives = self.objective.settle(problem, &mut report);
@@ -210,7 +212,7 @@ impl StudyFile {
             budget: self.budget,
             order: self.run.order,
             ranking,
-            // A leader that can fall back needs the checkpoint of the runner-up.
+            // If the best trial can lose its place, the runner-up's checkpoint must be kept.
             keep: self.objective.kept().or(program.map(|_| KEEP)).or(ranking.map(|_| 1)),
             average: self.objective.average.filter(|it| *it > 1),
             program: program.map(|program| program.spec.clone()),
@@ -235,7 +237,7 @@ fn read_tree(text: &str, name: &str, report: &mut Report) -> Option<Table> {
     }
 }
 
-/// The keys of each section, and the settings of the policy.
+/// The dotted keys that are set in each section and in the policy.
 fn stated(root: &Table) -> BTreeSet<String> {
     let sections = root.keys().map(|section| vec![section.as_str()]);
     let keys = |path: Vec<&str>| {
@@ -245,8 +247,8 @@ fn stated(root: &Table) -> BTreeSet<String> {
     sections.chain([vec!["search", "policy"]]).flat_map(keys).collect()
 }
 
-/// Checks all sections. Where a mistake leaves a gap, something stands in for it: the report
-/// makes sure that nobody sees it.
+/// Validates all sections. Invalid values get placeholders, which never escape, because `report`
+/// then turns the result into an error.
 fn check(root: &Table, file: &str, families: &[Declared], report: &mut Report) -> StudyFile {
     section::refuse_other_sections(root, report);
     let folder = Path::new(file).parent().and_then(Path::to_str).unwrap_or("");

@@ -1,5 +1,5 @@
-//! What other tools are told of a study while it goes on: TensorBoard by files, MLflow and others by HTTP.
-//! None of them can disturb the study.
+//! Experiment trackers: TensorBoard through event files, MLflow and webhooks through HTTP. Their
+//! failures never affect the study.
 
 mod event_file;
 mod mlflow;
@@ -18,12 +18,12 @@ use wallaby_core::study::Study;
 use wallaby_core::trial::{EpochResult, Trial};
 use wallaby_core::unit::Step;
 
-/// The server that the environment names, if there is one.
+/// The MLflow tracking URI from the environment, if set.
 pub(crate) fn mlflow_server() -> Option<String> {
     std::env::var(TRACKING_URI).ok().filter(|address| !address.is_empty())
 }
 
-/// Tells everything that a journal holds, as if it happened now.
+/// Replays a journal into `listener`, as if the study were running now.
 pub(crate) fn retell(entries: &[Entry], listener: &mut dyn Progress) -> Result<(), Error> {
     let Some((first, rest)) = entries.split_first() else { return Ok(()) };
     let contradiction = |why: String| Error::Unexpected(format!("the journal: {why}"));
@@ -36,7 +36,7 @@ pub(crate) fn retell(entries: &[Entry], listener: &mut dyn Progress) -> Result<(
     Ok(())
 }
 
-/// The epoch of a trial whose validation a record tells.
+/// The trial and its epoch result, if `entry` commits a validation unit.
 fn validated<'a>(study: &'a Study, entry: &Entry) -> Option<(&'a Trial, &'a EpochResult)> {
     let Record::UnitCommitted(commit) = &entry.record else { return None };
     let trial = study.trial(commit.unit.trial).filter(|_| commit.unit.step == Step::Validate)?;

@@ -31,7 +31,7 @@ use tokio_rustls::TlsAcceptor;
 use tower_http::compression::CompressionLayer;
 use wallaby_train::Registry;
 
-/// What a node serves.
+/// What a node's dashboard needs from the node.
 pub(crate) struct Served {
     pub(crate) client: Client,
     /// Signs the sessions with which a page fails over to another node.
@@ -48,7 +48,7 @@ struct Site {
     isolates_programs: bool,
 }
 
-/// A server that answers until this process ends.
+/// The local dashboard server of `wallaby ui`. It runs until the process exits.
 pub(crate) struct Server {
     guard: Guard,
     streams: Streams,
@@ -57,8 +57,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Serves the runs in a folder, and the studies of a cluster, on this computer only. `port` 0 is any
-    /// that is free.
+    /// Serves the runs in a folder and a cluster's studies on the loopback interface. Port 0 picks
+    /// a free one.
     ///
     /// # Errors
     /// The port is taken.
@@ -81,20 +81,21 @@ impl Server {
         Ok(Self { guard, streams, has_browser: false })
     }
 
-    /// The address of the list of all runs, or of the page of one; who has it may do everything.
+    /// The URL of the run list, or of one run's page. It contains the token, which grants full
+    /// access.
     pub(crate) fn address(&self, run: Option<&Path>) -> String {
         let name = run.and_then(Path::file_name).map(|name| name.to_string_lossy());
         self.guard.address(&name.map_or("/".to_owned(), |name| format!("/studies/{name}")))
     }
 
-    /// Opens it in the user's browser, if there is a way to.
+    /// Opens that URL in the user's browser, if possible.
     pub(crate) fn open(&mut self, run: Option<&Path>) {
         let address = self.guard.once(&self.address(run));
         for program in ["xdg-open", "open"] {
             let mut command = Command::new(program);
             command.arg(&address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
             if let Ok(mut child) = command.spawn() {
-                // Nobody waits for a browser, but somebody has to take note of its end.
+                // Reap the child without blocking.
                 std::thread::spawn(move || child.wait());
                 self.has_browser = true;
                 return;
@@ -102,23 +103,23 @@ impl Server {
         }
     }
 
-    /// Tells all pages that it ends, and lets them read the last state.
+    /// Notifies all pages of the shutdown, and lets them read the final state.
     pub(crate) fn finish(self) {
         self.streams.end(self.has_browser);
     }
 }
 
-/// The pages of a node, at an address that is taken; they do not answer yet.
+/// A node's dashboard, bound to its address but not yet serving.
 pub(crate) struct Pages {
     listener: TcpListener,
     encrypts: Option<TlsAcceptor>,
 }
 
 impl Pages {
-    /// `keys` are the files of a certificate and its key.
+    /// `keys` are the TLS certificate and private key files.
     ///
     /// # Errors
-    /// The address is taken, or the files are of no use.
+    /// The address is in use, or the files are invalid.
     pub(crate) fn at(address: SocketAddr, keys: Option<(&Path, &Path)>) -> Result<Self, Error> {
         let encrypts =
             keys.map(|(certificate, key)| tls::acceptor(certificate, key)).transpose()?;
@@ -133,7 +134,7 @@ impl Pages {
     /// Serves the studies of a cluster to its users, who may upload data into `folder`.
     ///
     /// # Errors
-    /// No threads, no folder.
+    /// The runtime or the folder cannot be created.
     pub(crate) fn serve(
         self,
         served: Served,
@@ -152,7 +153,7 @@ impl Pages {
     }
 }
 
-/// Answers on a thread of its own, until the process ends.
+/// Serves on a separate thread until the process exits.
 fn serve(
     listener: TcpListener,
     encrypts: Option<TlsAcceptor>,
@@ -162,7 +163,7 @@ fn serve(
     let unexpected = |error: std::io::Error| Error::Unexpected(error.to_string());
     listener.set_nonblocking(true).map_err(unexpected)?;
     let service = guard.service.clone();
-    // Loads what the first page will ask for. An error recurs then.
+    // Prefetch what the first page will request. An error recurs then.
     std::thread::spawn(move || {
         service.list(&ListRequest::default()).map(|(all, _)| service.prefetch(&all))
     });

@@ -1,4 +1,4 @@
-//! Everything that ends a command early, with the exit code that scripts rely on.
+//! The errors that end a command, and the exit codes that scripts rely on.
 
 mod cluster_client;
 mod failure;
@@ -28,7 +28,7 @@ use wallaby_data::DataError;
 use wallaby_journal::JournalError;
 use wallaby_train::DeviceError;
 
-/// The exit codes. `wallaby --help` shows them with the texts that stand here.
+/// The exit codes. `wallaby --help` shows the doc comments of the variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Code {
@@ -75,78 +75,65 @@ pub enum Code {
 /// Why a command ended early.
 #[derive(Debug, Error)]
 pub enum Error {
-    /// Mistakes in the study file, one a line.
+    /// Errors in the study file, one per line.
     #[error("{0}")]
     Mistakes(Mistakes),
-    /// Mistakes in the configuration of a cluster, one a line.
+    /// Errors in a cluster's configuration, one per line.
     #[error("{0}")]
     Configuration(Mistakes),
-    /// The cluster does not do what was asked.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The time that was given is over.
+    /// A wait timed out.
     #[error("{0}")]
     TimedOut(String),
-    /// A node of a cluster cannot start, or cannot go on.
+    /// A cluster node failed to start, or failed while running.
     #[error(transparent)]
     ClusterNode(#[from] ClusterNodeError),
-    /// A study file that is no text.
+    /// The study file is not valid UTF-8.
     #[error("{path}:{line}: not UTF-8, expected a text file in UTF-8", path = path.display())]
     NotUtf8 {
         /// The study file.
         path: PathBuf,
-        /// The line.
+        /// The first invalid line.
         line: usize,
     },
     /// A file could not be read or written.
     #[error("{path}: {words}", path = path.display(), words = refusal::words(source))]
-    File {
-        /// Which file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// What was asked for could not be written to where it was wanted.
+    File { path: PathBuf, source: io::Error },
+    /// The output could not be written to the path that the user chose.
     #[error(
         "{path}: {words}, expected {expected}{remedy}",
         path = path.display(), words = refusal::words(source), remedy = remedy(source)
     )]
     Out {
-        /// Where to.
         path: PathBuf,
-        /// What should be there.
+        /// What the path should be, for the message.
         expected: &'static str,
-        /// What the system says.
         source: io::Error,
     },
-    /// A model of the study cannot learn from the data, or does not fit into memory.
+    /// The study cannot run as specified, for example because a model does not support the data or
+    /// fit in memory.
     #[error("{0}")]
     Unfit(String),
-    /// The data is of no use.
+    /// The data is invalid.
     #[error(transparent)]
     Data(#[from] DataError),
-    /// The data of a study is of no use.
+    /// A study's data is invalid, with the position in the study file.
     #[error("{blame}{error}{excerpt}")]
     StudyData {
-        /// The place in the study file that is to blame, as the front of the sentence.
+        /// The location prefix of the message, such as `study.toml:7: data.path: `.
         blame: String,
-        /// The source line of that place, after a line break; may be empty.
+        /// A line break and the source line at that location; may be empty.
         excerpt: String,
-        /// What is wrong.
         error: Box<DataError>,
     },
-    /// The data was read before, and is not what it was; or the study's own copy of its file is
-    /// not what it was.
+    /// The data, or the run's copy of the study file, changed after the study started.
     #[error(
         "{data} or {study} is not what the study started with",
         data = data.display(), study = study.display()
     )]
-    DataChanged {
-        /// Which data.
-        data: PathBuf,
-        /// Which study file.
-        study: PathBuf,
-    },
+    DataChanged { data: PathBuf, study: PathBuf },
     /// The device cannot be used.
     #[error("run.device: {0}")]
     Device(#[from] DeviceError),
@@ -156,7 +143,7 @@ pub enum Error {
     /// The journal cannot be used.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The journal holds something else than records.
+    /// The journal's entries cannot be decoded as records.
     #[error(transparent)]
     History(#[from] HistoryError),
     /// The journal's records contradict each other.
@@ -164,57 +151,44 @@ pub enum Error {
     Contradiction {
         /// The journal.
         path: PathBuf,
-        /// Which record.
+        /// The record's index.
         at: usize,
-        /// What is wrong.
         why: String,
     },
     /// A blob cannot be used.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// The best model is gone.
+    /// The best model's checkpoint is lost and cannot be retrained.
     #[error("{lost}, and {trial} cannot be trained again: {why}")]
     BestStateLost {
-        /// Whose state it was.
         trial: TrialId,
-        /// What happened to it.
+        /// Whether the checkpoint is missing or corrupt.
         lost: BlobError,
-        /// Why it cannot be made again.
+        /// Why retraining failed.
         why: String,
     },
-    /// A unit could not be done again for a reason that says nothing about its bits.
+    /// A unit could not be recomputed, for a reason that does not indicate a different result.
     #[error("{unit} cannot be recomputed: {failure}")]
-    NotRedone {
-        /// Which unit.
-        unit: Unit,
-        /// Why not.
-        failure: UnitFailure,
-    },
-    /// A journal has a unit that starts from a state that no unit before it has made.
+    NotRedone { unit: Unit, failure: UnitFailure },
+    /// A journaled unit starts from a checkpoint that no earlier unit produced.
     #[error(
         "{unit} cannot be recomputed: the journal does not record how its state {state} was made"
     )]
     StateUnknown {
-        /// Which unit.
         unit: Unit,
-        /// The state.
+        /// The checkpoint's digest.
         state: Digest,
     },
-    /// A backup is not what was written.
+    /// A backup is corrupt.
     #[error("{path} cannot be restored: {why}", path = path.display())]
-    DamagedBackup {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
-    /// A cluster cannot begin anew here.
+    DamagedBackup { path: PathBuf, why: String },
+    /// Forced recovery of a cluster failed.
     #[error(transparent)]
     Refounding(#[from] RefoundingError),
-    /// The node gave up.
+    /// The local node failed.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The study stands still for want of something.
+    /// The study paused because it lacks something, such as disk space or data.
     #[error("the study is paused: {why}")]
     StoodStill {
         /// What is missing, and what to do.
@@ -227,19 +201,19 @@ pub enum Error {
     NoResult {
         /// The run folder.
         run: PathBuf,
-        /// Why not, as the rest of the sentence.
+        /// The reason, as the rest of the sentence.
         why: String,
     },
-    /// Another tool was not told what it should be.
+    /// An external tracker, such as MLflow, could not be updated.
     #[error("{0}")]
     Untold(String),
-    /// A check that was asked for failed.
+    /// A requested check failed.
     #[error("{0}")]
     CheckFailed(String),
-    /// Bits of different numerics classes.
+    /// Results of different numerics classes cannot be compared bitwise.
     #[error("{0}")]
     OtherNumerics(String),
-    /// The command line asks for something that does not exist.
+    /// The command line is invalid.
     #[error("{0}")]
     Usage(String),
     /// The caller's role does not allow it.
@@ -248,10 +222,10 @@ pub enum Error {
     /// A request names something that does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// An error of another process.
+    /// An error received from another process.
     #[error("{}", .0.message)]
     Relayed(Failure),
-    /// Something that should not happen.
+    /// A bug or a system failure.
     #[error("{0}")]
     Unexpected(String),
 }
@@ -262,7 +236,7 @@ impl Error {
         Self::File { path: path.to_owned(), source }
     }
 
-    /// Something that `--out` asks for could not be written: `expected` is what should be there.
+    /// The path of `--out` could not be written. `expected` describes what it should be.
     pub(crate) fn out(path: &Path, expected: &'static str, source: io::Error) -> Self {
         Self::Out { path: path.to_owned(), expected, source }
     }
@@ -308,7 +282,7 @@ impl Error {
         }
     }
 
-    /// How the user can go on with a run that ended this way, if there is something to say.
+    /// Advice on resuming a run that ended with this error, if there is any.
     pub fn hint(&self, run: &Path) -> Option<String> {
         self.hint_with(&format!("`{}`", resume_command(run)))
     }
@@ -339,7 +313,7 @@ fn code_of_io(error: &io::Error) -> Code {
     }
 }
 
-/// What to do about a place that cannot be written to.
+/// Advice for an output path that is not writable.
 fn remedy(source: &io::Error) -> &'static str {
     match source.kind() {
         ErrorKind::NotFound => " in an existing folder; create it, or choose another with --out",

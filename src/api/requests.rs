@@ -20,7 +20,7 @@ pub(crate) enum StudyRef {
 }
 
 impl StudyRef {
-    /// What identifies it in a URL.
+    /// The study's name in URLs.
     pub(crate) fn name(&self) -> String {
         match self {
             Self::Local(path) => path.file_name().unwrap_or_default().to_string_lossy().into(),
@@ -252,7 +252,7 @@ impl Default for UserRequest {
     }
 }
 
-/// A flag that may be repeated is given once in a query string.
+/// A repeatable flag has a single value in a query string.
 fn one<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
     Ok(vec![String::deserialize(input)?])
 }

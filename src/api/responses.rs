@@ -210,7 +210,7 @@ pub(crate) struct BestTrial {
 /// How a best validation score was selected.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Selection {
-    /// It is the best of so many scores.
+    /// The number of scores that it was the best of.
     pub(crate) candidates: usize,
     /// The number of validation rows.
     pub(crate) rows: u64,

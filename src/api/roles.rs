@@ -11,7 +11,7 @@ pub(crate) use wallaby_actors::cluster::operations::Operation;
 /// On whose behalf the service acts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Caller {
-    /// Whoever started this process: the CLI, Python, or the holder of `wallaby ui`'s URL.
+    /// The user who started this process: the CLI, Python, or the holder of `wallaby ui`'s URL.
     Owner,
     /// A cluster user at a node. Runs no code in the service, and reads no file outside `uploads`.
     User { name: String, role: Rights, uploads: PathBuf },

@@ -1,4 +1,4 @@
-//! Commands for when a cluster may be lost, or is: `wallaby backup`, `restore` and `recover`.
+//! Disaster recovery for clusters: `wallaby backup`, `restore` and `recover`.
 
 use super::{Outcome, acknowledge, connect, report, show};
 use crate::api::requests::BackupRequest;
@@ -17,7 +17,7 @@ use wallaby_actors::cluster::operations;
 use wallaby_links::secret::Secret;
 use wallaby_train::Registry;
 
-/// How long a leader may take to show that there is one.
+/// How long `recover` waits for a leader to respond before it assumes that there is none.
 const LEADER: Duration = Duration::from_secs(3);
 
 /// Back up a cluster to a single file
@@ -54,7 +54,7 @@ struct ThisNode {
 }
 
 impl ThisNode {
-    /// Its configuration, and what the cluster's secret is known by.
+    /// Returns the node's configuration and the cluster id derived from the secret.
     fn read(&self) -> Result<(NodeConfig, String), Error> {
         let config = NodeConfig::of_command_line(self.config.as_deref(), &self.settings)?;
         let secret = Secret::read(&config.cluster.secret_file).map_err(ClusterError::from)?;
@@ -156,7 +156,7 @@ pub(super) fn recover(args: &RecoverArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-/// Why a cluster needs no recovery that has a leader: it would be split.
+/// Returns an error value if the cluster still has a leader: recovery would cause split brain.
 async fn lives(node: &NodeConfig) -> Result<Option<RefoundingError>, Error> {
     let client = Client::new(node.cluster.clone())?.with_patience(LEADER);
     let Ok(members) = client.call(operations::list_members()).await else { return Ok(None) };
@@ -168,7 +168,7 @@ async fn lives(node: &NodeConfig) -> Result<Option<RefoundingError>, Error> {
     Ok(Some(RefoundingError::Lives { leader, there, voters: voters.len() }))
 }
 
-/// Runs what works on a journal, which needs threads of its own.
+/// Runs `work` on a multi-threaded runtime, which the journal needs.
 fn on_threads<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     runtime.map_err(|error| Error::Unexpected(error.to_string()))?.block_on(work)

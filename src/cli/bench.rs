@@ -1,4 +1,4 @@
-//! `wallaby bench`: how fast Wallaby decides and trains, and how good its searches are.
+//! `wallaby bench`: benchmarks of scheduling overhead, training speed and search quality.
 
 mod dispatch;
 mod live_cluster;

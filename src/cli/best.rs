@@ -29,7 +29,7 @@ pub(super) fn best(args: &BestArgs, registry: &Registry) -> Outcome {
     Ok(Code::Done)
 }
 
-/// One field a line; the fields of `metrics` and `config` indented below them.
+/// Formats one field per line, with the fields of `metrics` and `config` indented below them.
 fn lines(best: &Json) -> String {
     let plain = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let mut text = String::new();

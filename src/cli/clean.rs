@@ -41,17 +41,17 @@ pub(super) struct CleanArgs {
     json: bool,
 }
 
-/// What came of one run.
+/// The result of cleaning one run.
 struct Line {
     run: String,
     files: u64,
     bytes: u64,
     removed: bool,
-    /// Why it stays, if it does.
+    /// Why the run is kept, if it is.
     why: Option<String>,
 }
 
-/// A run and what is to become of it.
+/// A run and its deletion plan, or the reason to keep it.
 struct Planned {
     run: String,
     plan: Result<Plan, Stays>,
@@ -69,7 +69,7 @@ pub(super) fn clean(args: &CleanArgs) -> Outcome {
         false => runs_in(&args.dir)?,
     };
     let plans = runs.into_iter().filter_map(move |run| planned(run, extent, named).transpose());
-    // What is asked for by name is refused as a whole, before anything goes.
+    // Plan all named runs first, so that an error in any of them prevents every deletion.
     let plans: Box<dyn Iterator<Item = Result<Planned, Error>>> = match named {
         true => Box::new(plans.collect::<Result<Vec<_>, _>>()?.into_iter().map(Ok)),
         false => Box::new(plans),
@@ -92,25 +92,26 @@ pub(super) fn clean(args: &CleanArgs) -> Outcome {
     first_error.map_or(Ok(Code::Done), Err)
 }
 
-/// The runs, without those that are named again.
+/// The runs, without duplicates.
 fn once_each(runs: &[PathBuf]) -> Vec<RunFolder> {
     let mut seen = BTreeSet::new();
     let is_new = |run: &&PathBuf| seen.insert(run.canonicalize().unwrap_or((*run).clone()));
     runs.iter().filter(is_new).map(|run| RunFolder::at(run)).collect()
 }
 
-/// What is to become of a run; `None` if it is none, and nobody said that it is.
+/// Plans the cleaning of a run. Returns `None` for a folder that is not a run, unless the user
+/// named it.
 fn planned(run: RunFolder, extent: Extent, named: bool) -> Result<Option<Planned>, Error> {
     let path = run.path().display().to_string();
     match Plan::new(run, extent) {
-        // What was asked for by name must not pass unnoticed.
+        // A run that the user named must not be skipped silently.
         Err(Stays::Unusable(error)) if named => Err(error),
         Err(Stays::Unusable(error)) if is_no_run(&error) => Ok(None),
         plan => Ok(Some(Planned { run: path, plan })),
     }
 }
 
-/// Removes what is to go, if that is meant; also what went wrong with it.
+/// Executes the plan if `yes` is set. Also returns the error if the deletion failed.
 fn carry_out(planned: Planned, yes: bool) -> (Line, Option<Error>) {
     let Planned { run, plan } = planned;
     let plan = match plan {

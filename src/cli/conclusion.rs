@@ -1,4 +1,5 @@
-//! How a run that has come to rest is presented, and the exit code it gives. Writes no files.
+//! Prints the summary of a run that has ended or paused, and chooses the exit code. Writes no
+//! files.
 
 use super::{Manner, Outcome, report, show, width};
 use crate::error::{Code, Error};
@@ -14,7 +15,7 @@ use wallaby_core::record::{Conclusion, End, Pause};
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::unit::Failure;
 
-/// Says what came of it.
+/// Prints the run's result and problems, and returns its exit code.
 pub(super) fn conclude(run: &OpenRun, study: &Study, manner: Manner) -> Outcome {
     present(&run.folder, study, manner);
     let host = PythonHost::of_study(&study.creation, &run.folder.blobs());
@@ -110,12 +111,12 @@ fn ensemble(study: &Study) -> String {
     }
 }
 
-/// With four decimals, unless nobody could read that.
+/// Formats with four decimals, except for very large values.
 fn fixed(value: f64) -> String {
     if value.abs() < 1e6 { format!("{value:.4}") } else { number(value) }
 }
 
-/// With several objectives the best trial is not all there is to choose from.
+/// With several objectives, points the user to the Pareto front.
 fn front(study: &Study, folder: &RunFolder) -> String {
     if study.creation.spec.others.is_empty() || study.best().is_none() {
         return String::new();
@@ -142,7 +143,7 @@ fn no_result(folder: &RunFolder, study: &Study) -> Error {
     Error::NoResult { run: folder.path().to_owned(), why: without_result(study) }
 }
 
-/// Why no trial has a result, as far as that is known.
+/// Explains why no trial has a result, if the cause is known.
 pub(super) fn without_result(study: &Study) -> String {
     let misread = study.trials.iter().find_map(|trial| match &trial.end {
         Some(End::Failed(Failure::Misread(why))) => Some(format!("; it was stopped because {why}")),

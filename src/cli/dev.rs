@@ -47,10 +47,10 @@ pub(super) struct DevArgs {
     detach: bool,
 }
 
-/// The folder, if nobody says otherwise.
+/// The default cluster folder.
 const DIR: &str = "dev-cluster";
 
-/// The cluster that is meant.
+/// Selects the development cluster.
 #[derive(Debug, Args)]
 struct Folder {
     /// The cluster's folder [variable: WALLABY_CLUSTER] [default: dev-cluster]

@@ -14,10 +14,10 @@ use wallaby_core::ids::Moment;
 use wallaby_train::Registry;
 use wallaby_util::backoff::Backoff;
 
-/// How long one question waits for the next event.
+/// The long-poll timeout of one request for events.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// The wait before a cluster that is out of reach is asked again.
+/// The delay before retrying an unreachable cluster.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Show a cluster's event log
@@ -44,7 +44,7 @@ pub(super) struct EventsArgs {
 
 pub(super) fn events(args: &EventsArgs, registry: &Registry) -> Outcome {
     let service = connect(&args.cluster, registry)?;
-    // Learns the other nodes, to ask them if this one fails.
+    // Discover the other nodes, so that the client can fail over to them.
     service.nodes()?;
     let mut next = 0;
     let mut backoff = Backoff::constant(PAUSE);

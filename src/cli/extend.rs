@@ -1,4 +1,4 @@
-//! `wallaby extend RUN`: a study goes on with a larger budget.
+//! `wallaby extend RUN`: continues a study with a larger budget.
 
 use super::foreground::Continuation;
 use super::{Idempotency, Outcome, RunPath};

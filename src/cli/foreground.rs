@@ -75,7 +75,7 @@ pub(super) struct Terminal {
 
 impl Terminal {
     pub(super) fn new(manner: Manner) -> Self {
-        // Diagnostics and the live view would overwrite each other.
+        // Log lines and the live view would overwrite each other.
         let is_live =
             !(manner.plain || manner.quiet || manner.json) && std::env::var_os(LOG).is_none();
         Self { manner, stage: is_live.then(Stage::of_stdout).flatten() }

@@ -32,7 +32,7 @@ pub(super) struct LoginArgs {
 #[command(after_help = "Example:\n  wallaby logout")]
 pub(super) struct LogoutArgs {}
 
-/// So many ports of a range are tried.
+/// The maximum number of ports probed in a node's port range.
 const PORTS_MAX: usize = 64;
 
 pub(super) fn login(args: &LoginArgs) -> Outcome {
@@ -43,7 +43,7 @@ pub(super) fn login(args: &LoginArgs) -> Outcome {
     }
     let file = file()?;
     let mut login = Login { addresses: vec![address.to_owned()], token: token()? };
-    // Until it has worked, the last login stays.
+    // Test the token from a temporary file, so that a failure keeps the previous login.
     let trial = file.with_file_name("login-new.json");
     login.write(&trial)?;
     let config = ClusterConfig { secret_file: trial.clone(), seeds: login.addresses.clone() };
@@ -66,7 +66,8 @@ pub(super) fn login(args: &LoginArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-/// What only nodes of this cluster can answer: nobody else is to get the token.
+/// A challenge that only nodes of this cluster can answer, so that the token is sent to no other
+/// server.
 struct Sign {
     nonce: String,
     answer: String,
@@ -89,7 +90,7 @@ impl Sign {
     }
 }
 
-/// The addresses that a node may have: its port can be one of several.
+/// Expands a node's web address, which may have a port range, into candidate addresses.
 fn addresses(web: &str) -> Vec<String> {
     let (host, ports) = web.rsplit_once(':').unwrap_or((web, ""));
     let (from, to) = ports.split_once('-').unwrap_or((ports, ports));
@@ -108,7 +109,7 @@ fn file() -> Result<PathBuf, Error> {
     Login::file().ok_or_else(|| Error::Usage(lacking.to_owned()))
 }
 
-/// Not from the command line, which others on this computer can see.
+/// Reads the token from standard input: arguments are visible to other users of the machine.
 fn token() -> Result<String, Error> {
     let refused = |source| Error::file("standard input".as_ref(), source);
     let mut text = String::new();

@@ -1,4 +1,4 @@
-//! `wallaby members`: who belongs to a cluster and who votes, and how to change that.
+//! `wallaby members`: shows and changes a cluster's membership and voters.
 
 use super::{Outcome, connect, show};
 use crate::cluster::ClusterArgs;

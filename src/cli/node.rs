@@ -7,10 +7,10 @@ use clap::Args;
 use std::path::PathBuf;
 use wallaby_train::Registry;
 
-/// The diagnostics of a node, if `WALLABY_LOG` does not choose others. Its libraries print whole
-/// messages if they are asked for more than warnings, and warn of what is ordinary here: elections,
-/// sessions that end. Of chitchat's own socket only the codec of gossip is left, to which anybody on
-/// this machine may send, and it would say so each time.
+/// A node's log filter when `WALLABY_LOG` is not set. Below the warning level its libraries log
+/// whole messages, and they warn about routine events such as elections and closed sessions.
+/// chitchat's transport is silenced: its socket only decodes gossip, any local process can send to
+/// it, and each stray datagram would be logged.
 pub(super) const DIAGNOSTICS: &str = "warn,chitchat::transport=off,openraft=off,ractor=error,ractor_cluster=error,\
     wallaby=info,wallaby_actors=info,wallaby_links=info,wallaby_core=info";
 

@@ -108,7 +108,7 @@ pub(super) fn predict(args: &PredictArgs, registry: &Registry) -> Outcome {
     Ok(Code::Done)
 }
 
-/// The answers must not take the place of the rows that they are for.
+/// Rejects an `--out` that would overwrite the input file.
 fn refuse_the_rows_themselves(args: &PredictArgs) -> Result<(), Error> {
     let Some(out) = &args.out else { return Ok(()) };
     match (Path::new(&args.data).canonicalize(), out.canonicalize()) {

@@ -1,17 +1,17 @@
-//! How far the reading of a large data set is, on one line of a terminal; nowhere else.
+//! A one-line progress indicator for reading a large data set. Shown only on a terminal.
 
 use console::Term;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use wallaby_data::Tell;
 
-/// What is read sooner needs no line.
+/// Reads that finish sooner show no progress.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Between two changes of the line.
+/// The minimum time between redraws.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Shows the number of rows; the line goes when nobody reads any more.
+/// Returns a callback that shows the number of rows read. Dropping it clears the line.
 pub(super) fn reading() -> Tell {
     let term = Term::stderr();
     if !term.is_term() {
@@ -23,7 +23,7 @@ pub(super) fn reading() -> Tell {
 
 struct Line {
     term: Term,
-    /// When it is to change, and whether it is there.
+    /// The time of the next redraw, and whether the line has been drawn.
     next: Mutex<(Instant, bool)>,
 }
 
@@ -33,7 +33,7 @@ impl Line {
         if Instant::now() >= next.0 {
             *next = (Instant::now() + PAUSE, true);
             let text = format!("reading the data: {rows} rows");
-            // Progress that cannot be shown is no reason to stop.
+            // A failure to show progress must not stop the read.
             let _ = self.term.clear_line().and_then(|()| self.term.write_str(&text));
         }
     }

@@ -1,4 +1,4 @@
-//! `wallaby resume RUN`, of a run folder or a study of a cluster.
+//! `wallaby resume RUN`, for a run folder or a cluster study.
 
 use super::foreground::Continuation;
 use super::{Outcome, RunPath};

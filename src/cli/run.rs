@@ -37,7 +37,8 @@ pub(super) struct RunArgs {
     /// Start a new run even if an unfinished one exists
     #[arg(long)]
     new: bool,
-    /// For `wallaby.run`: start, resume or extend the study at --run, whose name stands for its code
+    /// For `wallaby.run`: start, resume or extend the study at --run, whose name identifies its
+    /// code
     #[arg(long, hide = true, requires = "run", conflicts_with = "new")]
     ensure: bool,
     /// Open the dashboard in a browser while the study runs
@@ -75,7 +76,7 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
     outcome
 }
 
-/// Shows a run in a browser, as long as this process lives.
+/// Serves the dashboard until this process exits, and opens the run in a browser.
 fn open_page(run: &Path, registry: &Registry) -> Result<Server, Error> {
     let mut page = Server::start(&runs_of(run), None, 0, registry)?;
     report(&page.address(Some(run)));

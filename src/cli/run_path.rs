@@ -1,4 +1,4 @@
-//! From a command's arguments to the service, and the study that they name.
+//! Resolves a command's arguments to a service and the study that they name.
 
 use crate::api::requests::StudyRef;
 use crate::cluster::ClusterArgs;
@@ -35,7 +35,7 @@ impl RunPath {
     }
 }
 
-/// For a command that needs a cluster.
+/// Connects to the cluster, for commands that require one.
 pub(super) fn connect(cluster: &ClusterArgs, registry: &Registry) -> Result<Service, Error> {
     Ok(Service::new(None, Some(cluster.client()?), registry))
 }

@@ -67,10 +67,10 @@ pub(super) fn simulate(args: &SimulateArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-/// Runs a failing history once more, to tell its last steps.
+/// Replays a failing seed with tracing, and prints its last steps.
 fn show_broken(seed: u64, failed: Option<Failed>) {
     let mut trace = Trace::default();
-    // What went wrong is known already.
+    // The failure is already known; only the trace is needed.
     let _ = catch_unwind(AssertUnwindSafe(|| retrace(seed, &mut trace)));
     let what = failed.map_or_else(|| format!("seed {seed}: it panicked"), |f| f.to_string());
     let steps: String = trace.lines().map(|line| format!("  {line}\n")).collect();

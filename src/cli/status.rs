@@ -54,7 +54,7 @@ pub(super) fn status(args: &StatusArgs, registry: &Registry) -> Outcome {
         (_, studies) => table(studies),
     });
     if !args.json && studies.iter().any(|study| study.lag_limit.is_some()) {
-        // Only advice depends on it.
+        // Ignore errors: the nodes are needed only for advice.
         let nodes = service.nodes().unwrap_or_default();
         for study in &studies {
             idle_slots(study, &nodes)
@@ -92,7 +92,7 @@ fn phase(study: &StudyInfo) -> String {
     }
 }
 
-/// A line for each reason why a study gets no further.
+/// One line for each reason why a study is blocked.
 fn waits(study: &StudyInfo) -> impl Iterator<Item = String> {
     study.causes.iter().map(|cause| format!("{}; {}", cause.words, cause.help))
 }

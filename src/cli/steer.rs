@@ -1,5 +1,5 @@
-//! Commands that tell a study or a cluster something and are done: `wallaby pause`, `cancel`, `priority`
-//! and `drain`.
+//! Control commands that send one request and return: `wallaby pause`, `cancel`, `priority` and
+//! `drain`.
 
 use super::{Outcome, RunPath, acknowledge, connect};
 use crate::api::requests::StudyRef;

@@ -39,7 +39,7 @@ pub(super) struct SubmitArgs {
     /// match
     #[arg(long, value_name = "STUDY")]
     data_of: Option<String>,
-    /// For `wallaby.run`: submit or extend the study at --name, which stands for its code
+    /// For `wallaby.run`: submit or extend the study at --name, which identifies its code
     #[arg(long, hide = true, requires_all = ["name", "json"])]
     ensure: bool,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(super) struct SubmitArgs {
     json: bool,
 }
 
-/// As in a study file.
+/// Validates a study name by the same rule as the study file.
 fn study_name(text: &str) -> Result<String, String> {
     let expected = || format!("expected a name of at most {NAME_MAX} letters, digits, - and _");
     is_name(text).then(|| text.to_owned()).ok_or_else(expected)
@@ -96,7 +96,7 @@ fn show_upload(upload: Upload) {
 fn update_line(text: &str) {
     let term = Term::stderr();
     if term.is_term() {
-        // Progress that cannot be shown is no reason to stop.
+        // A failure to show progress must not stop the upload.
         let _ = term.clear_line().and_then(|()| term.write_str(text));
     }
 }

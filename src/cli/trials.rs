@@ -52,7 +52,7 @@ pub(super) fn trials(args: &TrialsArgs, registry: &Registry) -> Outcome {
     Ok(Code::Done)
 }
 
-/// What the study is about: its metrics and what it searches.
+/// Formats the trials with only the study's metrics and searched hyperparameters.
 fn table(sheet: Sheet, spec: &Spec) -> String {
     let is_metric = |name: &str| METRICS.iter().any(|metric| metric.name == name);
     let is_shown = |name: &String| match name.strip_prefix("config.") {

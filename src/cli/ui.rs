@@ -52,7 +52,7 @@ pub(super) fn ui(args: &UiArgs, registry: &Registry) -> Outcome {
     }
 }
 
-/// The folder that a run lies in.
+/// The folder that contains a run.
 pub(super) fn runs_of(run: &Path) -> PathBuf {
     match run.parent() {
         Some(parent) if parent != Path::new("") => parent.to_owned(),

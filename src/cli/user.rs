@@ -1,4 +1,4 @@
-//! `wallaby user`: who may use the pages of a cluster.
+//! `wallaby user`: manages access to a cluster's dashboard and REST API.
 
 use super::{Outcome, acknowledge, connect, show};
 use crate::api::requests::{TOKEN_DAYS, UserRequest};

@@ -44,7 +44,7 @@ struct CheckArgs {
 
 pub(super) fn worker(args: &WorkerArgs) -> Outcome {
     let What::Check(CheckArgs { set, command }) = &args.what;
-    // A single word may be a whole line for the shell.
+    // A single argument is taken as a complete shell command line.
     let command = match &command[..] {
         [line] => line.clone(),
         words => words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
@@ -60,7 +60,7 @@ pub(super) fn worker(args: &WorkerArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-/// A number or a word, as in a study file.
+/// Parses a Boolean, number or string, as in a study file.
 fn value(text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(Json::Bool(flag)) => flag.into(),

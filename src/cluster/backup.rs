@@ -1,7 +1,7 @@
-//! Backups of a cluster: one tar file with its records and blobs, and what can be made of it.
+//! Cluster backups: one tar file with the records and blobs, and its restoration.
 //!
-//! First in the file is `backup.json`, which says what it is; then the records in pieces, then the
-//! blobs by their digests, and last `end.json`, which says what must have been there.
+//! The file holds the header `backup.json`, then the records in chunks, then the blobs by digest,
+//! and finally the trailer `end.json`, whose counts and digest verify the rest.
 
 mod restoring;
 mod told;
@@ -13,37 +13,36 @@ pub(crate) use writing::back_up;
 
 use serde::{Deserialize, Serialize};
 
-/// The version of the file that this build writes, and the newest that it reads.
+/// The backup format that this build writes, and the newest that it reads.
 const FORMAT: u32 = 2;
 
-/// The names of what is in it.
+/// The names of the archive's entries.
 const ABOUT: &str = "backup.json";
 const RECORDS: &str = "records/";
 const BLOBS: &str = "blobs/";
 const END: &str = "end.json";
 
-/// What a backup says of itself at its beginning.
+/// The content of `backup.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct About {
-    /// The version of the file.
     format: u32,
-    /// The version of the program that made it.
+    /// The Wallaby version that wrote it.
     wallaby: String,
-    /// When it was begun, in milliseconds since the epoch.
+    /// The start time, in milliseconds since the Unix epoch.
     at: u64,
-    /// Whether it has the checkpoints of trials that had not ended.
+    /// Whether it includes the checkpoints of unfinished trials.
     checkpoints: bool,
 }
 
-/// What a backup says of itself at its end.
+/// The content of `end.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct End {
-    /// How many records it has.
+    /// The number of records.
     records: u64,
-    /// The digest of all pieces of records together.
+    /// The BLAKE3 of all record chunks, concatenated.
     digest: String,
-    /// How many blobs it has.
+    /// The number of blobs.
     blobs: u64,
-    /// How many blobs were on no node when their turn came.
+    /// The number of blobs that no node had when they were requested.
     missing: u64,
 }

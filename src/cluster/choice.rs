@@ -1,4 +1,4 @@
-//! Which cluster a command means. Never connects.
+//! Resolves which cluster a command refers to. Never connects.
 
 use super::config::{ClusterConfig, Given, Settings};
 use super::login::Login;
@@ -19,16 +19,17 @@ pub(crate) struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    /// Whether the command line itself names one.
+    /// Whether `--cluster` was given.
     pub(crate) fn is_named(&self) -> bool {
         self.cluster.is_some()
     }
 
-    /// The cluster that is meant, if any is. What the command line names is taken as it is;
-    /// otherwise variables beat the file that a variable names, and what `wallaby login` keeps comes last.
+    /// The selected cluster's configuration, if any. `--cluster` is used as it is. Otherwise
+    /// environment variables override the file in `WALLABY_CLUSTER`, and the saved `wallaby login`
+    /// comes last.
     ///
     /// # Errors
-    /// A configuration that cannot be read, or mistakes in it.
+    /// The configuration is unreadable or invalid.
     pub(crate) fn config(&self) -> Result<Option<ClusterConfig>, Error> {
         if let Some(path) = &self.cluster {
             return ClusterConfig::read(path, &Given::nothing()).map(Some);
@@ -40,18 +41,18 @@ impl ClusterArgs {
         }
     }
 
-    /// A client of the cluster that is meant, if any is.
+    /// A client of the selected cluster, if any.
     ///
     /// # Errors
-    /// As for [`ClusterArgs::config`], and a secret that cannot be read.
+    /// As for [`ClusterArgs::config`], or the secret cannot be read.
     pub(crate) fn client_if_any(&self) -> Result<Option<Client>, Error> {
         Ok(self.config()?.map(Client::new).transpose()?)
     }
 
-    /// A client of the cluster that is meant.
+    /// A client of the selected cluster.
     ///
     /// # Errors
-    /// Also if none is.
+    /// Also if no cluster is configured.
     pub(crate) fn client(&self) -> Result<Client, Error> {
         Ok(self.client_if_any()?.ok_or(ClusterError::NotConfigured)?)
     }

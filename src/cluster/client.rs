@@ -1,5 +1,5 @@
-//! Speaks to a cluster over any of its nodes: tries one after the other, stays with the one that
-//! answered, and waits a while for a leader. Never shows anything.
+//! The cluster client. Tries the nodes in turn, sticks with the one that responded, and retries for
+//! a while if there is no leader. Never prints.
 //!
 //! [`Client::call`] sends any request of [`wallaby_actors::cluster::operations`]. The other methods
 //! are shorthands for frequent requests, or need more than one.
@@ -29,37 +29,36 @@ use wallaby_links::peers::{Answer, LinkError};
 use wallaby_links::protocol::Protocols;
 use wallaby_util::backoff::Backoff;
 
-/// How long it is waited for a leader, if nobody says otherwise.
+/// The default time to wait for a leader.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 
-/// How long a node may take to answer.
+/// The timeout of a read request to one node.
 const ANSWER_WAIT: Duration = Duration::from_secs(6);
 
-/// How long a node alone may take to answer.
+/// The delay before a read is hedged to the next node.
 const HEDGE_WAIT: Duration = Duration::from_millis(1_000);
 
-/// How long a node may take to do something: it goes by way of the leader into the journal.
+/// The timeout of a write request, which goes through the leader into the journal.
 const ORDER_WAIT: Duration = Duration::from_secs(15);
 
-/// The wait before all nodes are asked again.
+/// The delay before all nodes are tried again.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The most addresses that are remembered.
 const ADDRESSES_MAX: usize = 1024;
 
-/// A question to a cluster. Asked twice it must do no more than asked once.
+/// A request to a cluster. It must be idempotent, since it may be retried.
 struct Question<'a> {
     method: Method,
     path: &'a str,
     body: Bytes,
-    /// How long a node may take to answer.
+    /// The timeout per node.
     wait: Duration,
-    /// If it changes something: the command that shows whether that has happened.
+    /// For a write: the command that shows whether it was applied.
     tells: Option<&'a str>,
 }
 
 impl Question<'_> {
-    /// What a node answers.
+    /// Sends the request to one node.
     fn put_to(
         &self,
         access: Access,
@@ -74,23 +73,22 @@ impl Question<'_> {
     }
 }
 
-/// A client of one cluster. Clones share their connections and what they learn.
+/// A client of one cluster. Clones share their connections and known addresses.
 #[derive(Clone)]
 pub(crate) struct Client {
     access: Access,
     config: ClusterConfig,
-    /// Which cluster it is.
     memory: Arc<Memory>,
-    /// Where nodes were or are said to be, those that answered last first.
+    /// Known node addresses, most recently responsive first.
     addresses: Arc<Mutex<Vec<String>>>,
     patience: Duration,
 }
 
 impl Client {
-    /// A client of this cluster; connects to nobody yet.
+    /// Creates a client without connecting.
     ///
     /// # Errors
-    /// A secret that cannot be read.
+    /// The secret cannot be read.
     pub(crate) fn new(config: ClusterConfig) -> Result<Self, ClusterError> {
         let access = Access::of(&config, &user())?;
         let addresses = Arc::new(Mutex::new(config.seeds.clone()));
@@ -98,13 +96,12 @@ impl Client {
         Ok(Self { access, config, memory, addresses, patience: PATIENCE })
     }
 
-    /// With another time to wait for a leader.
     pub(crate) fn with_patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
 
-    /// With this user's name in the event log.
+    /// A client whose actions appear under this user's name in the event log.
     pub(crate) fn on_behalf_of(&self, name: &str) -> Self {
         let access = match self.access.clone() {
             Access::Secret(peers) => Access::Secret(peers.on_behalf_of(&at_this_host(name))),
@@ -113,14 +110,13 @@ impl Client {
         Self { access, ..self.clone() }
     }
 
-    /// Its cluster.
     pub(crate) fn config(&self) -> &ClusterConfig {
         &self.config
     }
 
-    /// Takes in where nodes are, as one of them said.
+    /// Adds node addresses that a node has reported.
     fn learn<'a>(&self, addresses: impl Iterator<Item = &'a str>) {
-        // Users reach nodes by other addresses.
+        // Token users reach the nodes at other addresses.
         if matches!(self.access, Access::Token(_)) {
             return;
         }
@@ -185,10 +181,11 @@ impl Client {
         }
     }
 
-    /// The answer of the first node that has one, and that node's address.
+    /// Sends a request, retrying until the leader timeout. Returns the responding node's address
+    /// and its response.
     async fn ask(&self, question: Question<'_>) -> Result<(String, Answer), ClusterError> {
         let began = Instant::now();
-        // What was said when a change was asked for that may be made all the same.
+        // Set once a write may have been applied without confirmation.
         let mut doubt: Option<String> = None;
         let mut backoff = Backoff::constant(PAUSE);
         loop {
@@ -211,7 +208,7 @@ impl Client {
                 Err(error) => return Err(error),
             };
             let waited = began.elapsed();
-            // A leader without a majority takes long to say so, and would take as long again.
+            // A leader without a quorum is slow to fail, and another round would take as long.
             let more = if doubt.is_some() { round.elapsed() } else { Duration::ZERO };
             if waited + more >= self.patience {
                 return Err(match (doubt, question.tells) {
@@ -225,14 +222,13 @@ impl Client {
         }
     }
 
-    /// Asks one node after the other. One that is only asked for something may stand still: after a
-    /// while the next one is asked beside it.
+    /// Tries each node once. Reads are hedged: if a node is slow, the next is queried in parallel.
     async fn ask_each(&self, question: &Question<'_>) -> Result<Round, ClusterError> {
         let mut addresses = self.addresses().clone().into_iter().peekable();
         let mut asking = JoinSet::new();
         let mut troubles = Vec::new();
         let (mut leaderless, mut doubt, mut stranger) = (None, None, None);
-        // Some questions wait for something to happen.
+        // Long polls get their extra time before they are hedged.
         let alone = question.wait.saturating_sub(ANSWER_WAIT) + HEDGE_WAIT;
         loop {
             if let Some(address) = addresses.next() {
@@ -259,7 +255,7 @@ impl Client {
                 }) => {
                     leaderless = Some(words);
                 }
-                // A leader has heard of it, and may still do it.
+                // A leader has received the request, and may still apply it.
                 Err(LinkError::Refused { status: StatusCode::GATEWAY_TIMEOUT, words, .. }) => {
                     doubt = Some(words);
                 }
@@ -285,7 +281,8 @@ impl Client {
         }
     }
 
-    /// What is worst of what all nodes did: who is refused need not know who is dead.
+    /// The most significant of the nodes' errors. A wrong secret or protocol outranks unreachable
+    /// nodes.
     fn unanswered(&self, troubles: Vec<(String, LinkError)>) -> ClusterError {
         for (address, trouble) in &troubles {
             match trouble {
@@ -305,7 +302,7 @@ impl Client {
     }
 }
 
-/// Who uses this program, for the diary of the cluster.
+/// The current user as `name@host`, for the cluster's event log.
 fn user() -> String {
     let names = ["USER", "LOGNAME", "USERNAME"].into_iter();
     let user = names.filter_map(|name| std::env::var(name).ok()).find(|name| !name.is_empty());
@@ -316,7 +313,7 @@ fn at_this_host(user: &str) -> String {
     format!("{user}@{}", host_name().unwrap_or_else(|| "?".to_owned()))
 }
 
-/// What stands for the name of a user whom the environment does not name.
+/// The fallback if the environment has no user name.
 #[cfg(unix)]
 fn user_number() -> String {
     format!("uid-{}", rustix::process::getuid().as_raw())
@@ -327,16 +324,16 @@ fn user_number() -> String {
     "?".to_owned()
 }
 
-/// What came of asking every node once.
+/// The outcome of trying every node once.
 enum Round {
     Answered(String, Answer),
-    /// Nodes answer, but none leads; what the last of them said.
+    /// Nodes respond, but there is no leader. Holds the last node's message.
     Leaderless(String),
-    /// Nobody has said that it is done, but it may be; what was said.
+    /// The write was not confirmed, but may have been applied.
     Doubtful(String),
 }
 
-/// Whether a node may have done what it was asked for although it gave no answer.
+/// Whether the node may have applied the request despite this error.
 fn may_be_done(trouble: &LinkError) -> bool {
     matches!(trouble, LinkError::TimedOut { .. } | LinkError::Broken { .. })
 }
@@ -349,7 +346,7 @@ fn refused(status: StatusCode, words: String) -> ClusterError {
     ClusterError::Refused { status: status.as_u16(), words }
 }
 
-/// Without the address, which stands before it.
+/// Describes an error without the address, which the caller prefixes.
 fn words(trouble: &LinkError) -> String {
     match trouble {
         LinkError::Unreachable { source, .. } if source.kind() == ErrorKind::ConnectionRefused => {

@@ -1,4 +1,4 @@
-//! Against little servers on real ports with real TLS.
+//! Tests the client against stub servers on real ports with real TLS.
 
 use super::*;
 use crate::cluster::Blob;
@@ -18,7 +18,7 @@ use wallaby_links::port::Port;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
-/// A node that answers `/v1/studies` with what `answer` says.
+/// A stub node that serves `/v1/studies` with `answer`.
 fn node<A, R>(secret: &Secret, answer: A) -> (Port, String)
 where
     A: Fn() -> R + Clone + Send + Sync + 'static,
@@ -35,7 +35,7 @@ fn serve(secret: &Secret, router: Router) -> (Port, String) {
     (port, address)
 }
 
-/// A client of these addresses; the secret lies in the folder.
+/// A client with these seeds, whose secret file is in `folder`.
 fn client(folder: &Path, secret: &Secret, seeds: &[String]) -> Client {
     let secret_file = folder.join("cluster.secret");
     if !secret_file.exists() {
@@ -45,7 +45,7 @@ fn client(folder: &Path, secret: &Secret, seeds: &[String]) -> Client {
     Client::new(config).unwrap().with_patience(Duration::from_millis(400))
 }
 
-/// An address where nobody listens.
+/// An address with no listener.
 fn nobody() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().to_string()
@@ -68,7 +68,7 @@ async fn a_dead_node_is_passed_over_and_the_one_that_answered_comes_first() {
 #[tokio::test]
 async fn a_node_that_stands_still_is_not_waited_for_when_others_answer() {
     let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
-    // Who connects is let in by the system, and never answered.
+    // The kernel accepts connections, but nothing ever responds.
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (_port, address) = node(&secret, || Json(serde_json::json!([])));
     let seeds = [frozen.local_addr().unwrap().to_string(), address.clone()];
@@ -152,7 +152,7 @@ async fn an_election_is_waited_for_and_a_cluster_without_leader_is_not_waited_fo
     assert_eq!(error.code(), crate::error::Code::Unreachable);
 }
 
-/// A node that answers the wish for a pause with each of these in turn, the last one again and again.
+/// A stub node that responds to pause requests with each status in turn, and then repeats the last.
 fn steered(secret: &Secret, answers: &'static [Status]) -> (Port, String) {
     let asked = Arc::new(AtomicUsize::new(0));
     let answer = move || {
@@ -181,7 +181,7 @@ async fn a_change_is_made_or_not_made_as_soon_as_a_node_says_so() {
     let (_port, address) = steered(&secret, &[Status::GATEWAY_TIMEOUT, Status::OK]);
     let client = client(folder.path(), &secret, &[address]);
     client.call(pause_study("digits")).await.unwrap();
-    // No leader has ever heard of this one.
+    // No leader ever receives this request.
     let (_port, address) = steered(&secret, &[Status::SERVICE_UNAVAILABLE]);
     *client.addresses() = vec![address];
     let error = client.call(pause_study("digits")).await.unwrap_err();

@@ -1,9 +1,8 @@
-//! The configuration of a cluster and of a node, checked as a whole like a study file: every
-//! mistake at once, each with its place, its value and what was expected. Reads one file and the
-//! environment; never opens a connection.
+//! The configuration of a cluster and of a node. Like a study file it is validated as a whole, and
+//! all errors are reported at once. Reads one file and the environment; never opens a connection.
 //!
-//! Every key is also a flag and a variable: a flag beats a variable, a variable beats the file.
-//! `wallaby cluster init` writes a sample (`create.rs`).
+//! Every key is also a flag and an environment variable. Flags override variables, which override
+//! the file. `wallaby cluster init` writes a sample (`create.rs`).
 
 mod address;
 mod given;
@@ -26,41 +25,41 @@ use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// The name of the configuration in a cluster's folder.
+/// The configuration's file name in a cluster's folder.
 pub(crate) const FILE: &str = "cluster.toml";
 
-/// What stands for the name of the file where there is none.
+/// The file name in error messages when there is no file.
 const NO_FILE: &str = "configuration";
 
-/// How many nodes vote in a new cluster, if nobody says otherwise.
+/// The default number of voters in a new cluster.
 pub(crate) const VOTERS: u32 = 3;
 
 const SEEDS_MAX: usize = 64;
 
-/// What a client needs of a cluster.
+/// The settings that a client needs to reach a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClusterConfig {
-    /// The file that holds the secret.
     pub(crate) secret_file: PathBuf,
-    /// Addresses of some nodes.
+    /// Addresses of some of the nodes.
     pub(crate) seeds: Vec<String>,
 }
 
 impl ClusterConfig {
-    /// The cluster of a configuration file, or of a folder that holds one.
+    /// Reads a configuration file, or the one in a cluster's folder.
     ///
     /// # Errors
-    /// No such file, or mistakes in it.
+    /// The file is missing or invalid.
     pub(crate) fn read(path: &Path, given: &Given) -> Result<Self, Error> {
         let path = if path.is_dir() { path.join(FILE) } else { path.to_owned() };
         let text = read_text(&path)?;
         Self::parse(&text, &path.to_string_lossy(), given).map_err(Error::Configuration)
     }
 
-    /// A cluster that is told by variables alone; `None` if they say nothing of it.
+    /// A configuration from environment variables alone. `None` unless both the seeds and the
+    /// secret file are set.
     ///
     /// # Errors
-    /// Mistakes in the variables.
+    /// The variables are invalid.
     pub(crate) fn from_variables(given: &Given) -> Result<Option<Self>, Error> {
         if !given.names("cluster", "seeds") || !given.names("cluster", "secret_file") {
             return Ok(None);
@@ -68,7 +67,7 @@ impl ClusterConfig {
         Self::parse("", NO_FILE, given).map(Some).map_err(Error::Configuration)
     }
 
-    /// The text of the file `name`, with what is given besides. A node's file does as well.
+    /// Parses `text`, the content of the file `name`, with overrides. Also accepts a node's file.
     pub(crate) fn parse(text: &str, name: &str, given: &Given) -> Result<Self, Mistakes> {
         let mut report = Report::new(name, SECTIONS);
         let Some(root) = tree(text, given, &mut report) else {
@@ -95,14 +94,14 @@ fn read_text(path: &Path) -> Result<String, Error> {
     })
 }
 
-/// What file, variables and flags say together; where each stands is not forgotten.
+/// Merges the file, variables and flags into one tree, keeping each value's origin.
 fn tree(text: &str, given: &Given, report: &mut Report) -> Option<Table> {
     match toml_tree::parse(text) {
         Ok(Node { content: Content::Table(mut root), .. }) => {
             given.overlay(&mut root);
             Some(root)
         }
-        // A document of TOML is always a table.
+        // A TOML document is always a table.
         Ok(_) => Some(Table::new()),
         Err((origin, problem)) => {
             report.add(origin, "", None, problem, None);
@@ -115,7 +114,8 @@ fn folder_of(file: &str) -> &Path {
     Path::new(file).parent().unwrap_or(Path::new(""))
 }
 
-/// What is missing is empty; the report makes sure that nobody sees it.
+/// Missing values become empty placeholders, which never escape, because `report` then has an
+/// error.
 fn cluster(section: &Section<'_>, folder: &Path, report: &mut Report) -> ClusterConfig {
     let expected = "the file that holds the cluster's secret; `wallaby cluster init` makes one";
     let seeds = section.require("seeds", address::SEEDS, report);
@@ -125,7 +125,7 @@ fn cluster(section: &Section<'_>, folder: &Path, report: &mut Report) -> Cluster
     }
 }
 
-/// A path; one of the file is relative to it, any other to where the program was started.
+/// A required path. One from the file is relative to that file, any other to the working directory.
 fn path(
     section: &Section<'_>,
     key: &str,

@@ -1,4 +1,4 @@
-//! Every mistake in its exact words, and what is stronger than what.
+//! The exact error messages, and the precedence of flags, variables and the file.
 
 use super::*;
 use std::time::Duration;
@@ -22,7 +22,7 @@ fn node(text: &str, given: &Given) -> Result<NodeConfig, String> {
     NodeConfig::parse(text, "etc/node.toml", given, host).map_err(|mistakes| mistakes.to_string())
 }
 
-/// Each case: a line of the file, what it is replaced by, what is said to that.
+/// Each case is a line of the file, its replacement, and the expected message.
 fn assert_messages(cases: &[(&str, &str, &str)]) {
     for (old, new, expected) in cases {
         assert!(NODE.contains(old), "{old}");

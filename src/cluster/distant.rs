@@ -1,5 +1,5 @@
-//! A study of a cluster for commands that read run folders: its records are at hand, its blobs
-//! come when they are needed, into a folder for the moment.
+//! Lets commands that read run folders work on a cluster study. Its records are in memory, and its
+//! blobs are downloaded on demand into a temporary folder.
 
 use super::records::{OUTAGE_BACKOFF, OUTAGE_MAX};
 use super::{Client, ClusterError, RemoteStudy, block_on};
@@ -13,31 +13,31 @@ use wallaby_core::ids::Digest;
 use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
 
-/// Where the rest of a study is.
+/// Access to a cluster study's blobs and status.
 pub(crate) struct Distant {
-    /// What the cluster said of it last.
+    /// The study's last reported status.
     pub(crate) info: StudyInfo,
     client: Arc<Client>,
     scratch: Scratch,
 }
 
 impl Distant {
-    /// The records of a study, what they fold to, and where the rest is.
+    /// Splits a fetched study into its records, its state and the access to its blobs.
     ///
     /// # Errors
-    /// No folder for the moment.
+    /// The temporary folder cannot be created.
     pub(crate) fn new(remote: RemoteStudy) -> Result<(Vec<Entry>, Study, Self), Error> {
         let RemoteStudy { client, info, entries, study } = remote;
         let scratch = Scratch::new(&std::env::temp_dir())?;
         Ok((entries, study, Self { info, client, scratch }))
     }
 
-    /// The folder for the moment.
+    /// The temporary stand-in for the run folder.
     pub(crate) fn folder(&self) -> PathBuf {
         self.scratch.join("run")
     }
 
-    /// Brings blobs into the store at `blobs`.
+    /// Downloads blobs into the store at `blobs`.
     ///
     /// # Errors
     /// As [`bring`].
@@ -50,21 +50,23 @@ impl Distant {
     }
 }
 
-/// What was brought from a cluster.
+/// The result of downloading blobs.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Brought {
-    /// How many bytes came.
+    /// The bytes downloaded.
     pub(crate) bytes: u64,
-    /// Why each blob stayed away that did not come.
+    /// The error of each blob that could not be downloaded.
     pub(crate) missing: Vec<String>,
 }
 
-/// Brings blobs from a cluster into a store. One that nobody can give stays away: whoever needs it
-/// knows how else to get it, or says that it is missing. With `warn` it is waited for nodes that are
-/// out of reach as long as [`OUTAGE_MAX`], and `warn` hears of that; without, they end it at once.
+/// Downloads blobs into `store`. A blob that no node can supply is only listed as missing, since
+/// the caller may be able to rebuild it.
+///
+/// With `warn`, waits up to [`OUTAGE_MAX`] for unreachable nodes, and warns once. Without it, an
+/// outage is an immediate error.
 ///
 /// # Errors
-/// No answer, or no room.
+/// No node responds, or the disk is full.
 pub(crate) async fn bring(
     client: &Client,
     digests: impl Iterator<Item = Digest>,
@@ -84,7 +86,7 @@ pub(crate) async fn bring(
                 backoff.reset();
                 continue;
             }
-            // This way goes around corrupt copies, and says what is wrong.
+            // This slower path skips corrupt replicas, and gives a precise error.
             match client.blob(digest).await {
                 Ok(bytes) => {
                     came.bytes += bytes.len() as u64;
@@ -104,7 +106,7 @@ pub(crate) async fn bring(
             warn(&format!("waits up to {most} s for {blobs} blobs that are out of reach: {why}"));
         }
         let Some(delay) = backoff.try_next_delay() else {
-            // Who has nothing of a cluster at all has no use for the rest.
+            // Fail if the whole cluster is unreachable, not just some blobs' holders.
             if let Some(at) =
                 later.iter().position(|(_, it)| !matches!(it, ClusterError::BlobAway { .. }))
             {

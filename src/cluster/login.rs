@@ -1,5 +1,5 @@
-//! What `wallaby login` keeps: where browsers find a cluster, and the token of a user. It stands in the place of a
-//! cluster's secret.
+//! The credentials that `wallaby login` saves: a cluster's dashboard URLs and a user's token. They
+//! replace the cluster secret.
 
 use super::config::ClusterConfig;
 use crate::error::Error;
@@ -8,16 +8,16 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use wallaby_util::atomic_file::{AtomicFile, Durability};
 
-/// See the module.
+/// A saved login.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Login {
-    /// The beginnings of addresses, such as `http://10.0.0.1:7780`.
+    /// Base URLs, such as `http://10.0.0.1:7780`.
     pub(crate) addresses: Vec<String>,
     pub(crate) token: String,
 }
 
 impl Login {
-    /// The file of the login of this user on this computer.
+    /// The path of the current user's login file.
     pub(crate) fn file() -> Option<PathBuf> {
         let named = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
         let own = || Some(PathBuf::from(named("HOME")?).join(".config"));
@@ -25,14 +25,14 @@ impl Login {
         Some(folder.join("wallaby").join("login.json"))
     }
 
-    /// The cluster that somebody has logged in to.
+    /// The configuration of the logged-in cluster, if any.
     pub(crate) fn cluster() -> Option<ClusterConfig> {
         let secret_file = Self::file()?;
         let seeds = Self::read(&secret_file)?.addresses;
         Some(ClusterConfig { secret_file, seeds })
     }
 
-    /// The login that stands in the place of a secret.
+    /// The login behind `config`, if it came from one: its seeds are then URLs.
     pub(super) fn of(config: &ClusterConfig) -> Option<Self> {
         let is_one = config.seeds.first().is_some_and(|address| address.contains("://"));
         is_one.then(|| Self::read(&config.secret_file))?
@@ -42,10 +42,10 @@ impl Login {
         serde_json::from_str(&std::fs::read_to_string(file).ok()?).ok()
     }
 
-    /// Keeps it in a file that only its owner can read.
+    /// Saves the login to a file that only its owner can read.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub(crate) fn write(&self, file: &Path) -> Result<(), Error> {
         let refused = |source| Error::file(file, source);
         let folder = file.parent().unwrap_or(Path::new("."));
@@ -58,10 +58,10 @@ impl Login {
     }
 }
 
-/// Removes the file of a login, with what is remembered of the cluster. Whether there was one.
+/// Deletes a login file and its pinned cluster id. Returns whether there was a login.
 ///
 /// # Errors
-/// What the system says.
+/// An I/O error.
 pub(crate) fn forget(file: &Path) -> Result<bool, Error> {
     let remove = |path: &Path| match std::fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),

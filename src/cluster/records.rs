@@ -1,4 +1,4 @@
-//! A study of a cluster as its records tell it: fetched, folded, kept up to date.
+//! A cluster study replayed from its fetched records, and kept up to date.
 
 use super::{Client, ClusterError};
 use crate::error::Error;
@@ -9,29 +9,28 @@ use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
 use wallaby_util::backoff::Backoff;
 
-/// How long a cluster may be out of reach before those who watch a study give up: longer than
-/// all nodes take to start again.
+/// How long watchers tolerate an unreachable cluster. Longer than a restart of all nodes.
 pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
-/// The wait before a cluster that is out of reach is asked again.
+/// The delay before an unreachable cluster is tried again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 
-/// A study, and how to hear more of it.
+/// A cluster study, with the client to poll it.
 pub(crate) struct RemoteStudy {
     pub(crate) client: Arc<Client>,
-    /// What the cluster said of it last.
+    /// The study's last reported status.
     pub(crate) info: StudyInfo,
     /// All records so far.
     pub(crate) entries: Vec<Entry>,
-    /// What they fold to.
+    /// The result of replaying `entries`.
     pub(crate) study: Study,
 }
 
 impl RemoteStudy {
-    /// All that there is of the study at this moment.
+    /// Fetches and replays all of the study's current records.
     ///
     /// # Errors
-    /// No answer, no such study, records that contradict each other.
+    /// No node responds, there is no such study, or its records are inconsistent.
     pub(crate) async fn read(client: Arc<Client>, name: &str) -> Result<Self, Error> {
         let info = client.study(name).await?;
         let mut entries: Vec<Entry> = Vec::new();
@@ -46,11 +45,11 @@ impl RemoteStudy {
         Ok(Self { client, info, entries, study })
     }
 
-    /// What happened since; waits up to `wait` for something. Stays calm through an outage of up
-    /// to a minute, of which `warn` is told once.
+    /// Long-polls for new records for up to `wait`. Retries through an outage of up to
+    /// [`OUTAGE_MAX`], and calls `warn` once.
     ///
     /// # Errors
-    /// A longer outage, no such study any more, records that contradict each other.
+    /// The outage lasts longer, or the study no longer exists.
     pub(crate) async fn more(
         &mut self,
         wait: Duration,
@@ -60,10 +59,10 @@ impl RemoteStudy {
         Ok(patiently(async || self.client.records(&self.info.name, from, wait).await, warn).await?)
     }
 
-    /// Takes in the next record.
+    /// Applies the next record.
     ///
     /// # Errors
-    /// It cannot follow those before it.
+    /// It contradicts the earlier ones.
     pub(crate) fn apply(&mut self, entry: Entry) -> Result<(), Error> {
         let at = self.entries.len();
         self.study.apply(&entry).map_err(|why| contradiction(&self.info.name, at, &why))?;
@@ -75,7 +74,7 @@ impl RemoteStudy {
 /// How requests are retried during an outage.
 pub(super) const OUTAGE_BACKOFF: Backoff = Backoff::constant(PAUSE).with_timeout(OUTAGE_MAX);
 
-/// Asks again and again through an outage of up to a minute, of which `warn` is told once.
+/// Retries `ask` through an outage of up to [`OUTAGE_MAX`], and calls `warn` once.
 ///
 /// # Errors
 /// A longer outage, or any other error.

@@ -1,13 +1,13 @@
-//! `--where`: a comparison that chooses rows of a sheet, like `accuracy>0.95` or `end=completed`.
+//! `--where`: a comparison that selects rows of a table, like `accuracy>0.95` or `end=completed`.
 
 use crate::format::sheet::{Cell, Sheet};
 use std::cmp::Ordering::{self, Equal};
 use wallaby_core::value::Value;
 
-/// How a cell may compare with the value; `None`: different, but neither less nor greater.
+/// Tests how a cell compares with the value. `None` means unequal but unordered.
 type Accepts = fn(Option<Ordering>) -> bool;
 
-/// A sign stands before those that it begins with.
+/// Longer operators come before their prefixes, so that the first match is the right one.
 const OPERATORS: [(&str, Accepts); 7] = [
     ("==", |compared| compared == Some(Equal)),
     ("=", |compared| compared == Some(Equal)),
@@ -26,11 +26,11 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Reads `COLUMN OPERATOR VALUE`. The value is the rest of the text, as the cells of
-    /// `trials.csv` have it; nothing stands for an empty cell.
+    /// Parses `COLUMN OPERATOR VALUE`. The value is the rest of the text, written as in
+    /// `trials.csv`. An empty value matches an empty cell.
     ///
     /// # Errors
-    /// What is wrong, with what was likely meant.
+    /// A missing operator, or an unknown column, with a suggestion.
     pub(crate) fn parse(text: &str, sheet: &Sheet) -> Result<Self, String> {
         let (name, rest) = text.split_at(text.find(['=', '!', '<', '>']).unwrap_or(text.len()));
         let operator = |&(sign, accepts)| Some((accepts, rest.strip_prefix(sign)?.trim()));
@@ -41,7 +41,7 @@ impl Filter {
         Ok(Self { column: column?, accepts, value: value.to_owned() })
     }
 
-    /// Whether a row of that sheet is wanted.
+    /// Whether `row` matches. It must come from the table that the filter was parsed for.
     pub(crate) fn accepts(&self, row: &[Cell]) -> bool {
         let cell = row[self.column].as_ref();
         let text = cell.map(Value::to_string).unwrap_or_default();

@@ -1,16 +1,15 @@
-//! Core's values as JSON, for everything that scripts read.
+//! Converts core's values to JSON, for machine-readable output.
 
 use serde::Serialize;
 use serde_json::{Map, Number, Value as Json, json};
 use std::collections::BTreeMap;
 use wallaby_core::value::{Config, Value};
 
-/// As commands print it: a field a line, in the order of the alphabet.
+/// Pretty-prints JSON as commands do: one field per line, sorted by key.
 pub(crate) fn text(value: impl Serialize) -> String {
     format!("{:#}\n", json!(value))
 }
 
-/// A hyper-parameter's value.
 pub(crate) fn value(value: &Value) -> Json {
     match value {
         Value::Null => Json::Null,
@@ -22,13 +21,11 @@ pub(crate) fn value(value: &Value) -> Json {
     }
 }
 
-/// A configuration.
 pub(crate) fn config(config: &Config) -> Json {
     let pairs = config.iter().map(|(name, v)| (name.clone(), value(v)));
     Json::Object(pairs.collect::<Map<_, _>>())
 }
 
-/// Metrics.
 pub(crate) fn metrics(metrics: &BTreeMap<String, f64>) -> Json {
     json!(metrics)
 }

@@ -1,4 +1,4 @@
-//! Moments for people and scripts: dates in UTC. Reads no clock.
+//! Formats timestamps as UTC dates. Never reads a clock.
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use wallaby_core::ids::Moment;
@@ -8,7 +8,7 @@ pub(crate) fn minute(moment: Moment) -> String {
     date(moment).format("%Y-%m-%d %H:%M").to_string()
 }
 
-/// [`minute`], from what [`iso`] gives.
+/// Converts the output of [`iso`] to the format of [`minute`].
 pub(crate) fn minute_of_iso(iso: &str) -> String {
     iso.rsplit_once(':').map_or(iso, |(minute, _)| minute).replace('T', " ")
 }
@@ -18,7 +18,7 @@ pub(crate) fn iso(moment: Moment) -> String {
     date(moment).to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
-/// What lies beyond the calendar becomes its last moment.
+/// Saturates at the latest representable date.
 fn date(moment: Moment) -> DateTime<Utc> {
     let date = i64::try_from(moment.0).ok().and_then(DateTime::from_timestamp_millis);
     date.unwrap_or(DateTime::<Utc>::MAX_UTC)

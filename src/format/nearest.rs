@@ -1,8 +1,10 @@
-//! "Did you mean": the known word nearest to a misspelt one.
+//! "Did you mean" suggestions for misspelt names.
 
-/// The candidate that `word` most likely stands for: one that it begins, or else one at most a
-/// third of its letters away (Damerau and Levenshtein's distance). Of several the nearest, then
-/// one that holds the whole word (`gpu` is rather `wgpu` than `cpu`), then the first.
+/// The candidate that `word` most likely means.
+///
+/// Accepts a Damerau-Levenshtein distance of up to a third of the word's length. The nearest
+/// candidate wins; ties go to one that contains the word (`gpu` suggests `wgpu`, not `cpu`), then
+/// to the first. Falls back to a candidate that starts with `word`.
 pub(crate) fn nearest<'a>(
     word: &str,
     candidates: impl Iterator<Item = &'a str> + Clone,

@@ -1,5 +1,5 @@
-//! Named columns of typed cells: the one form that trials and epochs have for everything that
-//! lists, sorts, filters or exports them. Never knows where its numbers come from.
+//! Named columns of typed cells. Trials and epochs are listed, sorted, filtered and exported in
+//! this form. Knows nothing about studies.
 
 mod csv_writer;
 mod parquet;
@@ -13,15 +13,14 @@ use std::cmp::Ordering;
 use thiserror::Error;
 use wallaby_core::value::Value;
 
-/// One cell; `None` where there is nothing to tell.
+/// One cell; `None` is a missing value.
 pub(crate) type Cell = Option<Value>;
 
 /// A table of typed cells; every row has a cell for each column.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Sheet {
-    /// Names of the columns, all different.
+    /// Unique column names.
     pub(crate) columns: Vec<String>,
-    /// The cells, row after row.
     pub(crate) rows: Vec<Vec<Cell>>,
 }
 
@@ -33,27 +32,25 @@ pub(crate) struct UnknownColumn {
     hint: String,
 }
 
-/// What the cells of a column have in common.
+/// The narrowest type that holds all cells of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// No cell tells anything.
+    /// All values are missing.
     Empty,
-    /// `true` or `false`.
     Flag,
-    /// Whole numbers.
     Whole,
-    /// Numbers.
+    /// Floats, possibly mixed with integers.
     Number,
-    /// Words, lists, or several kinds.
+    /// Strings, lists, or mixed types.
     Text,
 }
 
 impl Sheet {
-    /// The number of the column `name`; a parameter may come without its `config.`, as tables show
-    /// it.
+    /// The index of column `name`. A hyperparameter may omit its `config.` prefix, as printed
+    /// tables do.
     ///
     /// # Errors
-    /// There is none; the nearest is named.
+    /// There is no such column. The error suggests the nearest one.
     pub(crate) fn require(&self, name: &str) -> Result<usize, UnknownColumn> {
         let find = |name: &str| self.columns.iter().position(|column| column == name);
         find(name)
@@ -68,14 +65,12 @@ impl Sheet {
         }
     }
 
-    /// What a column holds.
     pub(crate) fn kind(&self, column: usize) -> Kind {
         let cells = self.rows.iter().filter_map(|row| row[column].as_ref());
         cells.map(kind_of).fold(Kind::Empty, common)
     }
 
-    /// Sorts the rows by a column, upwards or downwards; those without a value come last, equals
-    /// stay in their order.
+    /// Stable sort by one column. Missing values come last in both directions.
     pub(crate) fn sort(&mut self, column: usize, downwards: bool) {
         self.rows.sort_by(|a, b| match (&a[column], &b[column]) {
             (Some(a), Some(b)) if downwards => order(b, a),
@@ -84,7 +79,7 @@ impl Sheet {
         });
     }
 
-    /// As CSV with a header; an empty cell where there is nothing to tell.
+    /// CSV with a header. Missing values are empty cells.
     pub(crate) fn to_csv(&self) -> Vec<u8> {
         self.to_csv_with(Formulas::default())
     }
@@ -97,17 +92,16 @@ impl Sheet {
         writer.finish()
     }
 
-    /// As the text of a JSON array of an object for each row, its fields in the order of the
-    /// columns; `null` where there is nothing to tell.
+    /// A JSON array with one object per row and fields in column order. Missing values are `null`.
     pub(crate) fn to_json(&self) -> String {
         serde_json::to_string_pretty(self).expect("texts and numbers are JSON") + "\n"
     }
 
-    /// As a Parquet file, uncompressed: whole numbers as INT64, numbers as DOUBLE, flags as
-    /// BOOLEAN, everything else as UTF-8 text; all columns may hold nulls.
+    /// An uncompressed Parquet file: integers as INT64, floats as DOUBLE, booleans as BOOLEAN, and
+    /// everything else as UTF-8. All columns are nullable.
     ///
     /// # Errors
-    /// What the library says, in words; none is known to happen in memory.
+    /// The `parquet` crate's error message. None is expected when writing to memory.
     pub(crate) fn to_parquet(&self, name: &str) -> Result<Vec<u8>, String> {
         parquet::write(self, name).map_err(|error| error.to_string())
     }
@@ -119,7 +113,7 @@ impl Serialize for Sheet {
     }
 }
 
-/// A row that keeps the order of its columns, which a JSON object in memory does not.
+/// Serializes a row in column order, which `serde_json::Map` would not preserve.
 struct Row<'a>(&'a [String], &'a [Cell]);
 
 impl Serialize for Row<'_> {
@@ -147,7 +141,7 @@ fn common(a: Kind, b: Kind) -> Kind {
     }
 }
 
-/// Numbers by size and before everything else, the rest by its text.
+/// Numbers sort first, by value. Everything else sorts by its text.
 fn order(a: &Value, b: &Value) -> Ordering {
     match (a.as_f64(), b.as_f64()) {
         (Some(a), Some(b)) => a.total_cmp(&b),

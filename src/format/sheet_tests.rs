@@ -1,4 +1,4 @@
-//! Sheets in all their forms.
+//! Tests of sorting, type inference and export formats.
 
 use super::*;
 use ::parquet::file::reader::{FileReader, SerializedFileReader};

@@ -1,7 +1,6 @@
-//! Tables for people: columns of equal width, one line a row. Knows text only; what a cell
-//! means and how it is rounded is its caller's affair.
+//! Aligned text tables for the terminal. Callers format and round the cells.
 
-/// The rows as text, columns two blanks apart, everything to the left, no blanks at line ends.
+/// Left-aligns the columns, two spaces apart, without trailing whitespace.
 pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
@@ -15,7 +14,7 @@ pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// How many of the first columns fit into lines of `width` characters.
+/// How many leading columns fit in `width` characters.
 pub(crate) fn fitting(rows: &[Vec<String>], width: usize) -> usize {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let wide = |columns: usize| {

@@ -1,4 +1,4 @@
-//! Numbers, sizes and states as people read them.
+//! Human-readable numbers, sizes and states.
 
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{End, Pause};
@@ -6,10 +6,10 @@ use wallaby_core::space::{Domain, Scale};
 use wallaby_core::study::{FORMAT_1_CLASS, Study};
 use wallaby_core::value::Value;
 
-/// Longer lists of files are cut.
+/// Longer lists are truncated.
 const LISTED_MAX: usize = 10;
 
-/// Four digits after the point, or powers of ten for the very large and very small.
+/// Four decimals, or scientific notation for very large and very small values.
 pub(crate) fn number(value: f64) -> String {
     let size = value.abs();
     if size != 0.0 && !(1e-3..1e6).contains(&size) {
@@ -55,7 +55,7 @@ pub(crate) fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String 
     }
 }
 
-/// How a trial ended, as a word.
+/// The name of a trial's final state.
 pub(crate) fn end_word(end: Option<&End>) -> &'static str {
     match end {
         None => "unfinished",
@@ -67,7 +67,7 @@ pub(crate) fn end_word(end: Option<&End>) -> &'static str {
     }
 }
 
-/// Why a study is paused, in words.
+/// Why a study is paused.
 pub(crate) fn pause_words(cause: &Pause) -> String {
     match cause {
         Pause::Requested => "requested".to_owned(),
@@ -113,18 +113,18 @@ pub(crate) fn one_of(values: &[Value]) -> String {
     values.iter().map(Value::to_string).collect::<Vec<_>>().join(" | ")
 }
 
-/// The rows of a cross-validated study.
+/// Describes the rows and folds of a cross-validated study.
 pub(crate) fn folds_words(folds: &wallaby_data::Folds) -> String {
     let (rows, count) = (folds.blocks.iter().sum::<usize>(), folds.validation().count());
     format!("{rows} rows in {count} folds{}", if folds.by_time { " by time" } else { "" })
 }
 
-/// `/10` after an epoch's number; nothing if trials report as often as they like.
+/// The `/10` after an epoch number. Empty if the number of epochs is unlimited.
 pub(crate) fn of_epochs(epochs: u32) -> String {
     if epochs < *wallaby_core::spec::EPOCHS.end() { format!("/{epochs}") } else { String::new() }
 }
 
-/// ` × 10 epochs` after a number of trials, likewise.
+/// The ` × 10 epochs` after a trial count. Empty if the number of epochs is unlimited.
 pub(crate) fn times_epochs(epochs: u32) -> String {
     if of_epochs(epochs).is_empty() { String::new() } else { format!(" × {epochs} epochs") }
 }

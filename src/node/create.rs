@@ -1,4 +1,4 @@
-//! The files of a new cluster: its secret and a configuration to begin with. Overwrites nothing.
+//! Creates the files of a new cluster: its secret and a sample configuration. Never overwrites.
 
 use crate::cluster::ClusterError;
 use crate::cluster::config::{ClusterConfig, FILE};
@@ -10,7 +10,7 @@ use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 use wallaby_util::private;
 
-/// The name of the secret in a cluster's folder.
+/// The secret's file name in a cluster's folder.
 pub(crate) const SECRET: &str = "cluster.secret";
 
 const SAMPLE: &str = r#"# A single-node cluster. Every key is also a flag of `wallaby node` and a variable,
@@ -34,10 +34,10 @@ device = "cpu"                        # cpu, wgpu, cuda, auto
 # python = "/usr/bin/python3"         # allows user code, with this interpreter
 "#;
 
-/// Makes a folder with a new secret and a sample configuration; gives back what was written.
+/// Creates a folder with a new secret and a sample configuration, and returns their paths.
 ///
 /// # Errors
-/// One of both is there already, or the folder cannot be written to.
+/// Either file already exists, or the folder is not writable.
 pub(crate) fn cluster(folder: &Path) -> Result<[PathBuf; 2], Error> {
     let (secret, config) = (folder.join(SECRET), folder.join(FILE));
     for path in [&secret, &config] {
@@ -51,11 +51,11 @@ pub(crate) fn cluster(folder: &Path) -> Result<[PathBuf; 2], Error> {
     Ok([secret, config])
 }
 
-/// Makes a folder with what a program needs that is no node and speaks to one: the certificate of
-/// the authority, one of its own, and the key to that.
+/// Writes TLS credentials for an external client of the nodes: the CA certificate, a client
+/// certificate and its key.
 ///
 /// # Errors
-/// One of them is there already, or cannot be written; a secret that cannot be read.
+/// A file already exists or cannot be written, or the secret cannot be read.
 pub(crate) fn certificate(config: &ClusterConfig, folder: &Path) -> Result<[PathBuf; 3], Error> {
     let secret = Secret::read(&config.secret_file).map_err(ClusterError::from)?;
     let texts = Identity::files(&secret).map_err(ClusterError::from)?;
@@ -69,18 +69,18 @@ pub(crate) fn certificate(config: &ClusterConfig, folder: &Path) -> Result<[Path
     Ok(paths)
 }
 
-/// A new secret in a new file that only its owner may read.
+/// Writes a new secret to a file that only its owner can read.
 ///
 /// # Errors
-/// The file is there already, or cannot be written.
+/// The file already exists or cannot be written.
 pub(super) fn secret(path: &Path) -> Result<(), Error> {
     Secret::generate().write_new(path).map_err(|source| refused(path, source))
 }
 
-/// A new file.
+/// Creates a file and syncs it to disk.
 ///
 /// # Errors
-/// The file is there already, or cannot be written.
+/// The file already exists or cannot be written.
 pub(super) fn write_new(path: &Path, text: &str) -> Result<(), Error> {
     let write = || -> std::io::Result<()> {
         let mut file: File = OpenOptions::new().write(true).create_new(true).open(path)?;

@@ -1,5 +1,5 @@
-//! A cluster on one machine: real processes of this very program on free loopback ports. Keeps
-//! no state but what lies in the folder, so that any process may stop a node or start it again.
+//! A development cluster on one machine: processes of this executable on free loopback ports. All
+//! state is in the folder, so any process can stop or restart a node.
 
 mod layout;
 mod ports;
@@ -15,26 +15,25 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role};
 
-/// How often something is looked at while it is waited for.
 const EVERY: Duration = Duration::from_millis(50);
 
-/// How long a node has to end by itself.
+/// How long a node has to exit before it is killed.
 const FAREWELL: Duration = Duration::from_secs(10);
 
-/// A client of the cluster in a folder that does not wait for a leader by itself.
+/// A client for the cluster in `folder` that fails at once if there is no leader.
 ///
 /// # Errors
-/// A configuration or a secret that cannot be read.
+/// The configuration or the secret cannot be read.
 fn client(folder: &DevFolder) -> Result<Client, Error> {
     let config = ClusterConfig::read(folder.path(), &Given::nothing())?;
     Ok(Client::new(config)?.with_patience(Duration::ZERO))
 }
 
-/// Waits until all these nodes are alive and one of them leads; gives back what the cluster says
-/// of them. `children` are those of them that this process has started.
+/// Waits until all `nodes` are alive and there is a leader, and returns the cluster's node list.
+/// `children` are the nodes that this process started.
 ///
 /// # Errors
-/// One of them ended, or the time is over.
+/// A child exited, or the wait timed out.
 pub(crate) async fn ready(
     folder: &DevFolder,
     nodes: &[NodeProcess],
@@ -68,7 +67,7 @@ fn alive(seen: &[NodeInfo], nodes: &[NodeProcess]) -> usize {
     let lives = |node: &&NodeProcess| {
         let of_name = |info: &&NodeInfo| info.name == node.name();
         let seen = seen.iter().find(of_name);
-        // After a restart the cluster may still know the life before.
+        // After a restart the cluster may still list the previous incarnation.
         seen.is_some_and(|info| {
             info.state == NodeState::Alive && Some(info.pid) == node.running().ok().flatten()
         })
@@ -80,10 +79,11 @@ fn is_ready(seen: &[NodeInfo], nodes: &[NodeProcess]) -> bool {
     seen.iter().any(|info| info.role == Role::Leader) && alive(seen, nodes) == nodes.len()
 }
 
-/// Asks nodes to end, and ends those that do not; gives back their names.
+/// Sends SIGTERM to the running nodes, kills those that do not exit in time, and returns the names
+/// of all that were running.
 ///
 /// # Errors
-/// A process that cannot be told anything.
+/// A process cannot be signalled.
 pub(crate) async fn stop(nodes: &[NodeProcess]) -> Result<Vec<String>, Error> {
     let mut asked = Vec::new();
     for node in nodes {

@@ -1,7 +1,7 @@
 //! Checks that the account which runs programs can use a node's Python, and explains why not.
 //!
 //! The interpreter only ever runs as that account: one that programs can write to must not get the
-//! rights of a node that runs as root. So the causes are found from the permissions of its files.
+//! privileges of a node that runs as root. So the causes are inferred from its file permissions.
 
 use crate::error::Error;
 use std::collections::BTreeSet;
@@ -12,8 +12,8 @@ use std::process::Command;
 use std::{env, fs};
 use wallaby_programs::template::quoted;
 
-/// Prints the versions of the interpreter and of the usual frameworks. Python skips a package
-/// folder that it may not read without a word, so this prints such folders instead, and exits with
+/// Prints the versions of the interpreter and of the usual frameworks. Python silently skips an
+/// unreadable package folder, so this prints such folders instead, and exits with
 /// [`PACKAGES_UNREADABLE`].
 const PROBE: &str = r#"
 import importlib.metadata, os, platform, site, sys

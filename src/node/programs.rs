@@ -19,12 +19,12 @@ use wallaby_train::Registry;
 /// Other users cannot enter the node's own folder.
 const SYSTEM_CACHE: &str = "/var/cache/wallaby";
 
-/// How programs of users run here.
+/// This node's settings for running user code.
 pub(super) struct Programs {
     python: PathBuf,
-    /// The first of the users that run them.
+    /// The first uid of the range that programs run as.
     user: Option<u32>,
-    /// The versions of what they find.
+    /// The versions of Python and of its ML frameworks.
     pub(super) found: String,
     variables: Vec<String>,
     cache: Option<PathBuf>,
@@ -32,13 +32,13 @@ pub(super) struct Programs {
     cleared: Once,
 }
 
-/// The first of the users that run programs if nobody says otherwise, and how many there are: one for each
-/// submitter, so that their studies do not reach each other's processes and files.
+/// The default start and the size of the uid range for programs. Each submitter is hashed to a uid,
+/// so that their studies cannot reach each other's processes and files.
 const USERS: u32 = 60_000;
 const USERS_LEN: u32 = 1_000;
 
 impl Programs {
-    /// `None` if this node runs none.
+    /// `None` if this node does not run user code.
     pub(super) fn of(config: &NodeConfig) -> Result<Option<Self>, Error> {
         let Some(python) = config.python.clone() else { return Ok(None) };
         let (own, is_root) = (geteuid().as_raw(), geteuid().is_root());

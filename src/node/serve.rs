@@ -1,4 +1,4 @@
-//! Runs a node of a cluster from its configuration, until it is told to end or cannot go on.
+//! Runs a cluster node from its configuration, until it is signalled or fails.
 
 use super::data_roots::DataRoots;
 use super::programs::Programs;
@@ -29,17 +29,17 @@ use wallaby_programs::gpus::Gpus;
 use wallaby_train::executor::Memory;
 use wallaby_train::{DeviceKind, Devices, Registry, canary};
 
-/// How long a node that is asked to end may take to hand over. Docker ends whoever takes ten seconds.
+/// How long a node may take to hand over its work at shutdown. Docker kills after ten seconds.
 const HAND_OVER: Duration = Duration::from_secs(8);
 
 /// Marks the line that a node prints once it is ready. Released Python packages wait for it, so it is
 /// never reworded.
 const READY_MARKER: &str = "takes part";
 
-/// Runs a node; `say` is told when it begins to look for its cluster, and when it takes part.
+/// Runs a node. Status lines, such as when it looks for its cluster and when it joins, go to `say`.
 ///
 /// # Errors
-/// It cannot start, or cannot go on.
+/// The node fails to start, or fails while running.
 pub(crate) fn serve(
     config: &NodeConfig,
     registry: &Registry,
@@ -68,7 +68,7 @@ pub(crate) fn serve(
         say(&format!("{error}\n"));
         return Err(anew::start(std::env::args_os().skip(1)));
     }
-    // Trainer threads may still compute; what they do is done again elsewhere.
+    // Trainer threads may still be running. Their units are retried elsewhere.
     runtime.shutdown_background();
     code
 }
@@ -102,7 +102,8 @@ async fn run(
     }
     let handed_over = tokio::select! {
         ended = node.ended() => ended.map(|()| true)?,
-        // Its loss may be permanent. An archive's folder outlasts those of the others.
+        // The node may never return, so it hands over. An archive node need not: its folder
+        // outlasts the others.
         () = signals.next() => !config.archive && {
             say(&format!("{name} hands over; on a second signal, it exits immediately\n"));
             tokio::select! {
@@ -120,18 +121,18 @@ async fn run(
     }
 }
 
-/// Pages for a browser, if they are wanted.
+/// The dashboard server, if `node.web` is set.
 fn pages(config: &NodeConfig) -> Result<Option<Pages>, Error> {
     let Some(web) = &config.web else { return Ok(None) };
     let keys = config.web_keys.as_ref().map(|(certificate, key)| (&**certificate, &**key));
     Pages::at(resolve("web", web)?, keys).map(Some)
 }
 
-/// What these pages show.
+/// The cluster client and settings that the dashboard needs.
 fn served(config: &NodeConfig) -> Result<Served, Error> {
     let secret = &config.cluster.secret_file;
     let secret = std::path::absolute(secret).map_err(|source| Error::file(secret, source))?;
-    // This node is there in any case.
+    // This node is always reachable, so it is the first seed.
     let seeds = std::iter::once(&config.advertise).chain(&config.cluster.seeds);
     let seeds: Vec<String> = seeds.cloned().collect();
     let session_key = Secret::read(&secret).map_err(ClusterError::from)?.derive("browser sessions");
@@ -140,7 +141,7 @@ fn served(config: &NodeConfig) -> Result<Served, Error> {
     Ok(Served { client, session_key, isolates_programs })
 }
 
-/// An address that cannot be listened on is told by its key, whichever of TCP and UDP it was.
+/// Turns a TCP or UDP bind failure into an error that names the configuration key.
 fn refused(config: &NodeConfig, error: ClusterNodeError) -> Error {
     let source = match &error {
         ClusterNodeError::Port(PortError { source, .. })
@@ -213,7 +214,7 @@ fn node_args(
     })
 }
 
-/// The address of this host that a name means.
+/// Resolves the value of `node.{key}` to a socket address.
 fn resolve(key: &str, address: &str) -> Result<SocketAddr, Error> {
     let wrong = |why: String| {
         Error::Usage(format!("node.{key} = {address:?}: {why}, expected an address of this host"))
@@ -222,8 +223,7 @@ fn resolve(key: &str, address: &str) -> Result<SocketAddr, Error> {
     addresses.next().ok_or_else(|| wrong("the name has no address".to_owned()))
 }
 
-/// What the units of any study work with here: on this node's devices, whatever the study's file
-/// says of another machine.
+/// Builds executors on this node's devices, whichever device the study file names.
 fn bench_maker(site: Site, registry: Registry, programs: Option<Programs>) -> Arc<MakeBench> {
     // Missing data comes from other nodes, never from the paths in the study.
     Arc::new(move |creation, blobs, others| {
@@ -243,5 +243,4 @@ fn bench_maker(site: Site, registry: Registry, programs: Option<Programs>) -> Ar
     })
 }
 
-/// Why a node does not serve some studies.
 const NO_PROGRAMS: &str = "this node does not run user code: `node.python` is not set";

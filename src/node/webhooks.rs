@@ -1,5 +1,5 @@
-//! What the leading node does for studies that name an address (`run.webhook`): it tells the address when they
-//! come to rest. That it was told is a record, so that the next leader does not tell it again.
+//! On the leader, calls a study's webhook (`run.webhook`) when the study stops running. The
+//! delivery is recorded in the journal, so that the next leader does not repeat it.
 
 use crate::cluster::{Client, RemoteStudy};
 use crate::error::Error;
@@ -11,12 +11,11 @@ use std::time::Duration;
 use wallaby_actors::cluster::api_types::{Role, StudyInfo, WebhookTold};
 use wallaby_actors::cluster::operations;
 
-/// Between two looks at the studies.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Tells of studies as long as this process lives, whenever `node` leads, which is this one.
+/// Runs forever, and delivers pending webhooks whenever `node`, the local node, is the leader.
 pub(super) async fn tell(client: Arc<Client>, node: String) {
-    // What was told, by study: it may not be in the journal yet.
+    // Deliveries by study id. They may not be in the journal yet.
     let mut told = BTreeMap::new();
     loop {
         tokio::time::sleep(LOOK).await;

@@ -1,5 +1,5 @@
-//! What was understood of a study's data, for people: a line for each column, and why the task is
-//! what it is.
+//! Summarises what was inferred from a study's data: one line per column, and the reason for the
+//! inferred task.
 
 use crate::api::responses::{Checked, Column};
 use crate::format::table::aligned;
@@ -14,13 +14,13 @@ use wallaby_data::mistake::counted;
 use wallaby_data::{ColumnSummary, Problem, Task};
 use wallaby_train::program::FOLDER;
 
-/// More columns than this are shown together with neighbours that are treated alike.
+/// Above this many columns, adjacent columns with the same encoding share a line.
 const LINES_MAX: usize = 40;
 
-/// So many rows are shown as they are.
+/// How many raw rows are previewed.
 const FIRST_ROWS: usize = 5;
 
-/// The table and the task, a line each.
+/// The data summary as text: the source, the columns, the task and the split.
 pub(crate) fn data_table(understood: &Understood) -> String {
     let Some(Table { source, mut columns, why, rows: [training, validation, test] }) =
         Table::of(understood)
@@ -45,7 +45,7 @@ pub(crate) fn data_table(understood: &Understood) -> String {
     format!("{source}\n\n{}\n{task} of {target}: {why}\n{split}{test}\n", aligned(&rows),)
 }
 
-/// The same for programs, with what is searched.
+/// The data summary in machine-readable form, with the search.
 pub(crate) fn checked(understood: &Understood) -> Checked {
     let search = search_line(understood);
     let code = sources_of(&understood.file).paths().map(str::to_owned).collect();
@@ -65,7 +65,7 @@ pub(crate) fn checked(understood: &Understood) -> Checked {
         source,
         columns: columns.into_iter().map(column).collect(),
         first: match &understood.data {
-            // Without them the rest is as true.
+            // The preview is optional, so a read error is ignored.
             Data::Preprocessed(plan) => plan.first_rows(FIRST_ROWS).unwrap_or_default(),
             _ => Vec::new(),
         },
@@ -79,7 +79,7 @@ pub(crate) fn checked(understood: &Understood) -> Checked {
     }
 }
 
-/// What was understood of a table.
+/// What was inferred from tabular data.
 struct Table {
     source: String,
     columns: Vec<ColumnSummary>,
@@ -113,7 +113,7 @@ fn task(problem: &Problem) -> String {
     }
 }
 
-/// What runs, and where.
+/// The summary for a study without a table: which program runs, and in which folder.
 fn of_program(understood: &Understood) -> String {
     match &understood.data {
         Data::Reused(_) => return "data of another study\n".to_owned(),
@@ -137,7 +137,7 @@ fn of_program(understood: &Understood) -> String {
     format!("{}\nruns in {place}\n", program.unwrap_or_default())
 }
 
-/// Neighbours that become the same are one line: `pixel_0 … pixel_783`.
+/// Merges adjacent columns with the same encoding into one line: `pixel_0 … pixel_783`.
 fn merged(columns: Vec<ColumnSummary>) -> Vec<ColumnSummary> {
     let mut lines: Vec<(ColumnSummary, usize, String)> = Vec::new();
     for column in columns {
@@ -164,7 +164,7 @@ fn merged(columns: Vec<ColumnSummary>) -> Vec<ColumnSummary> {
     lines.into_iter().map(line).collect()
 }
 
-/// What is searched, in a line.
+/// A one-line summary of the search.
 pub(crate) fn search_line(understood: &Understood) -> String {
     let spec = &understood.spec;
     let partitions = understood.data.partitions();

@@ -1,5 +1,4 @@
-//! Everything worth knowing of one run, in words and as JSON. Tells only what the journal and
-//! the folder say; changes nothing.
+//! The full description of one study, as text or JSON. Only reads the journal and the run folder.
 
 use crate::api::responses::{self, Sizes};
 use crate::error::Error;
@@ -30,7 +29,7 @@ use wallaby_core::value::Config;
 use wallaby_data::Task;
 use wallaby_programs::own_name;
 
-/// A run with its facts.
+/// A study with its metadata, status and disk usage.
 pub(crate) struct Description<'a> {
     recorded: &'a Recorded,
     facts: Facts,
@@ -40,10 +39,10 @@ pub(crate) struct Description<'a> {
 }
 
 impl<'a> Description<'a> {
-    /// Of a run that was read.
+    /// Describes a loaded study.
     ///
     /// # Errors
-    /// A journal whose facts make no sense.
+    /// The study's stored metadata cannot be decoded.
     pub(crate) fn of(recorded: &'a Recorded) -> Result<Self, Error> {
         let (facts, state) = (recorded.facts()?, State::of(recorded));
         let progress = Progress::of(recorded);
@@ -55,7 +54,7 @@ impl<'a> Description<'a> {
         Ok(Self { recorded, facts, state, progress, sizes })
     }
 
-    /// For people: a fact a line.
+    /// The text form: one labelled fact per line.
     pub(crate) fn text(&self) -> String {
         let study = &self.recorded.study;
         let (done, all) = study.extent();
@@ -107,7 +106,7 @@ impl<'a> Description<'a> {
         if text.is_empty() { "-".to_owned() } else { text }
     }
 
-    /// How many trials there are of each end.
+    /// The number of trials in each final state.
     fn ends(&self) -> BTreeMap<&'static str, u64> {
         let mut ends = BTreeMap::new();
         for trial in &self.recorded.study.trials {
@@ -173,7 +172,7 @@ impl<'a> Description<'a> {
         heads.zip(space.domains.iter().map(line).chain(limits))
     }
 
-    /// The parameters that matter most first, with their shares.
+    /// Hyperparameter importances in percent, highest first.
     fn importance_lines(&self) -> Vec<(&'static str, String)> {
         let importance = self.recorded.study.importance().unwrap_or_default();
         let mut shares: Vec<(&str, f64)> = importance.into_iter().collect();
@@ -197,7 +196,7 @@ impl<'a> Description<'a> {
         format!("{whole}: journal {journal}, {blob_count} blobs {blobs}")
     }
 
-    /// For scripts.
+    /// The machine-readable form.
     pub(crate) fn printed(&self) -> responses::Study {
         let (recorded, study) = (self.recorded, &self.recorded.study);
         let manifest = &study.creation.manifest;

@@ -1,6 +1,6 @@
-//! `report.html`: one page that shows a whole run and needs nothing else to be shown.
-//! Puts the page together; what it says comes from the journal alone, by `report/*.rs`, and what
-//! it looks like from `report/page/`. Never touches a file.
+//! Assembles `report.html`, a self-contained page for a whole study. Its data comes from the
+//! journal alone, through `report/html/`, and its styles and scripts from `report/page/`. Never
+//! touches a file.
 
 mod facts;
 mod numbers;
@@ -76,19 +76,19 @@ pub(crate) struct Content {
     other_results: Vec<ObjectiveResults>,
     /// The trial budget.
     trials_max: u64,
-    /// `None` if trials report as often as they like.
+    /// `None` if the number of epochs is unlimited.
     epochs: Option<u32>,
     facts: Vec<Fact>,
     best: Option<Best>,
     /// How the best score of a built-in model was selected.
     selection: Option<String>,
     parameters: Vec<Axis>,
-    /// How much each parameter matters, if the results tell.
+    /// The importance of each parameter, if the results determine it.
     importance: Option<Vec<Option<f64>>>,
     trials: Trials,
-    /// What people say of some of them.
+    /// Users' notes on trials.
     notes: BTreeMap<TrialId, String>,
-    /// The trials that no other one beats in everything, if there are several objectives.
+    /// The trials on the Pareto front, if there are several objectives.
     front: Vec<u32>,
     rungs: BTreeMap<u32, Vec<u32>>,
     units: Units,
@@ -105,10 +105,10 @@ struct Goal {
     maximize: bool,
 }
 
-/// The page of a run.
+/// Renders the report of a study.
 pub(crate) fn html(study: &Study, past: &Past, facts: &Facts, label: Label) -> String {
-    // Text of users can end a script only by `<`, which JSON lets us write as an escape; everything shown is
-    // set as text, never as HTML.
+    // User text could close the script element only with `<`, so that is escaped in the JSON. The
+    // scripts insert everything as text, never as HTML.
     let content = content(study, past, facts, label, &View::default());
     let json = serde_json::to_string(&content)
         .expect("strings and numbers are JSON")
@@ -123,7 +123,7 @@ pub(crate) fn scripts() -> String {
     format!("{CHOSEN}\n{TABS}\nfunction show(content) {{\n{}}}\n", SCRIPTS.concat())
 }
 
-/// What the page shows.
+/// The data that the page renders.
 pub(crate) fn content(
     study: &Study,
     past: &Past,
@@ -163,7 +163,7 @@ fn goal(objective: &Objective) -> Goal {
     Goal { metric: objective.metric.clone(), maximize }
 }
 
-/// The page with these parts.
+/// Fills the placeholders of the page template.
 pub(crate) fn page(library: &str, json: &str, scripts: &str) -> String {
     let parts = [
         ("/*style*/", STYLE),

@@ -73,7 +73,7 @@ fn train() -> Step {
     Step::Train(PartitionId(0))
 }
 
-/// Trial 0 is trained at its second try and validated, trial 1 fails; they overlap.
+/// Trial 0 is trained at its second attempt and validated, and trial 1 fails. They overlap in time.
 fn journal() -> Vec<Entry> {
     let proposed = |trial, optimizer: &str| Record::TrialProposed {
         trial: TrialId(trial),

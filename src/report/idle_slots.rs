@@ -1,4 +1,4 @@
-//! Says when a study's lag leaves slots idle, and how to use them.
+//! Warns when a study's lag leaves slots idle, and says how to use them.
 
 use crate::run::folder::command_on;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Watches a study through its history, as anybody could from anywhere: folds what has become durable
-//! and shows it. Never touches the actors.
+//! Follows a study's journal, applies the durable records and reports progress. Never talks to the
+//! actors.
 
 use crate::error::Error;
 use crate::report::progress::Progress;
@@ -12,13 +12,13 @@ use wallaby_core::study::{Phase, Study};
 pub(crate) struct Observer {
     history: History,
     study: Study,
-    /// How many records it has seen.
+    /// How many records have been applied.
     seen: u64,
     progress: Box<dyn Progress>,
 }
 
 impl Observer {
-    /// Watches a study that so far folds to `study`, of which `seen` records have been shown.
+    /// `study` is the state after the first `seen` records, which have already been reported.
     pub(crate) fn new(
         history: History,
         study: Study,
@@ -29,7 +29,7 @@ impl Observer {
         Self { history, study, seen: seen.max(1) as u64, progress }
     }
 
-    /// Shows everything that becomes durable, until the study has ended or pauses.
+    /// Reports each record as it becomes durable, until the study ends or pauses.
     pub(crate) async fn follow(&mut self) -> Result<(), Error> {
         let mut folded = self.history.folded();
         loop {
@@ -41,7 +41,7 @@ impl Observer {
         }
     }
 
-    /// Shows what has become durable since.
+    /// Reports the records that became durable since the last call.
     fn catch_up(&mut self) -> Result<(), Error> {
         for bytes in self.history.entries(THE_STUDY, self.seen, usize::MAX) {
             let failed = |why: String| {
@@ -55,7 +55,7 @@ impl Observer {
         Ok(())
     }
 
-    /// The study as seen last.
+    /// The study after the last applied record.
     pub(crate) fn into_study(self) -> Study {
         self.study
     }

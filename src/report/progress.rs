@@ -1,4 +1,4 @@
-//! What a run shows while it runs. One implementation a manner.
+//! Progress output of a running study, with one implementation per output mode.
 
 mod events;
 mod live;
@@ -21,24 +21,22 @@ use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
 use wallaby_core::unit::Unit;
 
-/// A unit under way.
+/// A unit in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Running {
-    /// Where.
     pub(crate) slot: SlotId,
-    /// What.
     pub(crate) unit: Unit,
-    /// Since when, on the leader's clock.
+    /// Start time on the leader's clock.
     pub(crate) since: Moment,
 }
 
-/// Sees every record of a study in order, each with the study as it is after it.
+/// Receives every record of a study in order, with the study's state after that record.
 pub(crate) trait Progress: Send {
-    /// A record has become durable.
+    /// Called when a record has become durable.
     fn entry(&mut self, study: &Study, entry: &Entry);
 }
 
-/// Several at once.
+/// Forwards each record to several reporters.
 pub(crate) struct All(pub(crate) Vec<Box<dyn Progress>>);
 
 impl Progress for All {

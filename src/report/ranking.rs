@@ -1,4 +1,4 @@
-//! The ranking of a study's trials: as a table for people, as sheets for programs.
+//! The ranking of a study's trials, as a text table and as exportable tables.
 
 use crate::api::responses::Selection;
 use crate::format::sheet::{Cell, Sheet};
@@ -22,8 +22,7 @@ const ROWS_MAX: usize = 20;
 /// The columns that a table always has: those before the parameters.
 const COLUMNS_MIN: usize = 5;
 
-/// The best trials, one a line, with the searched parameters; on a terminal of `width` characters
-/// as many of them as fit.
+/// The best trials, one per line, with as many searched parameters as fit in `width` characters.
 pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     let objective = &study.creation.spec.objective;
     let searched: Vec<&str> =
@@ -77,8 +76,9 @@ pub(crate) fn short(value: &Value) -> String {
     }
 }
 
-/// Every trial, best first: number, from whose state it went on, end, epochs, objective and its epoch, the metrics of that
-/// epoch, the configuration, the BLAKE3 of the final state, why it failed. What `trials.csv` holds.
+/// The content of `trials.csv`. Every trial, best first, with its number, donor trial, end, epochs,
+/// best objective and epoch, that epoch's metrics, configuration, attributes, the BLAKE3 of its
+/// last checkpoint, and its failure.
 pub(crate) fn trials(study: &Study, metrics: &[&str]) -> Sheet {
     let metrics = with_train_loss(metrics);
     let names: BTreeSet<&String> =
@@ -99,7 +99,7 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> Sheet {
     Sheet { columns, rows }
 }
 
-/// What [`trials`] is as JSON. No type can say it, since the columns depend on the study.
+/// The JSON schema of [`trials`]. Written by hand, since the columns depend on the study.
 pub(crate) fn trials_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "array", "items": {
         "title": "Trial",
@@ -120,12 +120,12 @@ pub(crate) fn trials_schema(_: &mut SchemaGenerator) -> Schema {
     }})
 }
 
-/// The names of what is set for a trial.
+/// The names of a trial's hyperparameters, without the keys that describe its program.
 fn settings(config: &Config) -> impl Iterator<Item = &String> {
     config.keys().filter(|name| !is_about_program(config, name))
 }
 
-/// The same of the trials that no other one beats in all objectives.
+/// Like [`trials`], restricted to the Pareto front.
 pub(crate) fn front(study: &Study, metrics: &[&str]) -> Sheet {
     let front: BTreeSet<TrialId> = study.front().iter().map(|trial| trial.id).collect();
     let mut sheet = trials(study, metrics);
@@ -162,7 +162,7 @@ fn cells(
     cells
 }
 
-/// Every validated epoch, by trial: the metrics of each. What `metrics.csv` holds.
+/// The content of `metrics.csv`: the metrics of every validated epoch, by trial.
 pub(crate) fn epochs(study: &Study, metrics: &[&str]) -> Sheet {
     let metrics = with_train_loss(metrics);
     let mut columns: Vec<String> = ["trial", "epoch"].map(str::to_owned).into();
@@ -177,7 +177,7 @@ pub(crate) fn epochs(study: &Study, metrics: &[&str]) -> Sheet {
     Sheet { columns, rows: results.map(row).collect() }
 }
 
-/// Why a study has no best trial, in words.
+/// Explains why a study has no best trial.
 pub(crate) fn without_best(study: &Study) -> String {
     let spec = &study.creation.spec;
     if study.trials.iter().all(|trial| trial.results.is_empty()) {
@@ -199,7 +199,7 @@ pub(crate) fn selection_words(selection: &Selection) -> String {
     format!("the best of {candidates} on {rows}{}", error.unwrap_or_default())
 }
 
-/// Whether people who look at a study want to see this metric.
+/// Whether progress lines show this metric: the losses and the objectives.
 pub(crate) fn is_about(spec: &Spec, metric: &str) -> bool {
     ["loss", "train_loss"].contains(&metric) || spec.objectives().any(|it| it.metric == metric)
 }

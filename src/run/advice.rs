@@ -1,4 +1,4 @@
-//! What a study may say and most likely does not mean: told before it runs, refused never.
+//! Warnings about settings that are valid but probably unintended. They never stop a study.
 
 use crate::run::launch::Understood;
 use crate::study_file::usual_direction;
@@ -7,7 +7,7 @@ use wallaby_core::spec::{Direction, PolicyKind};
 use wallaby_core::value::Value;
 use wallaby_programs::{RESUMES, template};
 
-/// The doubts about a study whose data was understood, a sentence each.
+/// All warnings about an inspected study, one sentence each.
 pub(crate) fn doubts(understood: &Understood) -> Vec<String> {
     understood
         .remarks
@@ -24,7 +24,7 @@ pub(crate) fn doubts(understood: &Understood) -> Vec<String> {
         .collect()
 }
 
-/// A search without anything to search.
+/// Several trials over an empty search space.
 fn idle(understood: &Understood) -> Option<String> {
     let (space, trials) = (&understood.spec.search.space, understood.spec.trials_max());
     (space.domains.is_empty() && trials > 1 && understood.spec.dynamic().is_none()).then(|| {
@@ -35,7 +35,7 @@ fn idle(understood: &Understood) -> Option<String> {
     })
 }
 
-/// A policy that nothing is ever reported to.
+/// A policy that cannot stop anything, because trials have one epoch.
 fn unstopped(understood: &Understood) -> Option<String> {
     let spec = &understood.spec;
     (spec.search.policy != PolicyKind::None && spec.budget.epochs == 1).then(|| {
@@ -45,7 +45,7 @@ fn unstopped(understood: &Understood) -> Option<String> {
     })
 }
 
-/// Parameters that a command is not given.
+/// Unknown placeholders in a command, and parameters that it never receives.
 fn unread(understood: &Understood) -> Option<String> {
     let model = understood.spec.models.0.first()?;
     let command = model.get("command").and_then(Value::as_text)?;
@@ -71,7 +71,7 @@ fn unread(understood: &Understood) -> Option<String> {
     })
 }
 
-/// An objective that looks for the worst.
+/// An objective whose direction is the opposite of its metric's usual one.
 fn backwards(understood: &Understood) -> Option<String> {
     let objective = &understood.spec.objective;
     let better = usual_direction(&objective.metric)?;
@@ -116,7 +116,7 @@ fn empty_flag(understood: &Understood) -> Option<String> {
     })
 }
 
-/// A placeholder whose value would not reach the script as it is meant.
+/// A placeholder whose value the script would misinterpret.
 fn misread_placeholder(understood: &Understood) -> Option<String> {
     let spec = &understood.spec;
     let command = spec.models.0.first()?.get("command")?.as_text()?;

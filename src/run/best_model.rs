@@ -1,4 +1,4 @@
-//! The best model of a study at work: it answers, and is tested. Trains nothing.
+//! Prediction and test scoring with a study's best model. Never trains.
 
 use crate::error::Error;
 use crate::format::json;
@@ -17,22 +17,22 @@ use wallaby_train::averaged;
 use wallaby_train::executor::{Input, PredictError, Predictor};
 use wallaby_train::scoring::{of_predictions, standard_error};
 
-/// What the best model scored over the test rows.
+/// The best model's scores on the test set.
 const TEST: &str = "best/test.json";
 
-/// The best trial's standard error, with the state that it is of.
+/// The best trial's standard error, with the checkpoint that it was measured for.
 const STANDARD_ERROR: &str = "best/standard-error.json";
 
-/// What predicts for a study: its best trial, or the average of its ensemble.
+/// A study's predictor: its best trial, or the average of its ensemble.
 pub(crate) struct BestModel<'a> {
     pub(crate) study: &'a Study,
     pub(crate) execution: &'a Execution,
-    /// Trials with their states at their best epochs, the best one first.
+    /// Trials with their best-epoch checkpoints, best first.
     pub(crate) members: Vec<(TrialId, Digest)>,
 }
 
 impl BestModel<'_> {
-    /// Its answers, in the units of the partitions. `table` is the file of raw rows.
+    /// Predictions on the partitions' target scale. `table` is the file of raw rows.
     pub(crate) fn predict(
         &self,
         rows: &Partition,
@@ -71,10 +71,10 @@ impl BestModel<'_> {
         self.execution.predictor(hosting)
     }
 
-    /// Once the search is over: scores the model over the test rows, and the best trial's uncertainty.
+    /// After the search, stores the test scores and the best trial's standard error.
     ///
     /// # Errors
-    /// The rows are gone, or the folder cannot be written.
+    /// The data is missing, or the folder is not writable.
     pub(crate) fn keep_scores(&self, folder: &RunFolder) -> Result<(), Error> {
         let Some(predictor) = self.predictor() else { return Ok(()) };
         if let Some(metrics) = self.test(&*predictor)? {
@@ -103,7 +103,7 @@ impl BestModel<'_> {
         Ok(Some(of_predictions(&predictions, &data.problem, rows.target())))
     }
 
-    /// That of accuracy follows from the number of rows alone.
+    /// `None` for programs, and for accuracy, whose standard error follows from the row count.
     fn standard_error(&self, predictor: &dyn Predictor) -> Result<Option<f64>, Error> {
         let spec = &self.study.creation.spec;
         if spec.workload().is_scheduled_as_program() || spec.objective.metric == "accuracy" {
@@ -129,14 +129,14 @@ fn failed(trial: TrialId, failure: &Failure) -> Error {
     Error::Unexpected(format!("{trial}: {failure}"))
 }
 
-/// The standard error of the objective, if it was measured for this state.
+/// The objective's stored standard error, if it was measured for this checkpoint.
 pub(crate) fn kept_standard_error(folder: &RunFolder, state: Digest) -> Option<f64> {
     let kept: Json =
         serde_json::from_slice(&std::fs::read(folder.join(STANDARD_ERROR)).ok()?).ok()?;
     kept["standard_error"].as_f64().filter(|_| kept["state_blake3"] == state.to_string())
 }
 
-/// What the best model of a run scored over the test rows.
+/// The best model's stored test scores.
 pub(crate) fn kept_test(folder: &RunFolder) -> Option<Json> {
     serde_json::from_slice(&std::fs::read(folder.join(TEST)).ok()?).ok()
 }

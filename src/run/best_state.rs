@@ -1,5 +1,5 @@
-//! The state of the best model: from the store, or, if it is damaged or gone there, trained again
-//! from the journal. Never gives bytes of another digest.
+//! Finds the best model's checkpoints in the blob store. A corrupt or missing one is retrained from
+//! the journal, and must then have the recorded digest.
 
 use crate::error::Error;
 use crate::run::launch::Execution;
@@ -12,11 +12,11 @@ use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
 use wallaby_core::trial::Best;
 
-/// The trials of [`Study::ensemble`] with their states; none while no epoch is validated. `warn` is
-/// told if one has to be trained again.
+/// The trials of [`Study::ensemble`] with their checkpoints; empty until an epoch is validated.
+/// Calls `warn` before retraining one.
 ///
 /// # Errors
-/// One is in no store and cannot be trained again, for example for want of data.
+/// A checkpoint is lost and cannot be retrained, for example because the data is missing.
 pub(crate) async fn best_states(
     run: &OpenRun,
     study: &Study,
@@ -33,7 +33,7 @@ pub(crate) async fn best_states(
     Ok(states)
 }
 
-/// As [`best_states`], of a run that is not under way.
+/// Like [`best_states`], for a study that is not running.
 ///
 /// # Errors
 /// Also if no trial has a result.
@@ -48,7 +48,7 @@ pub(crate) fn recorded_best_states(
     recorded.study.ensemble().into_iter().map(state).collect()
 }
 
-/// The state of a trial at its best epoch, of a run that is not under way.
+/// A trial's best-epoch checkpoint, for a study that is not running.
 ///
 /// # Errors
 /// As [`best_states`]; also if the trial has no result.
@@ -69,7 +69,7 @@ pub(crate) fn recorded_state(
     train_again(execution, recorded.entries.clone(), &recorded.study, trial, lost)
 }
 
-/// The state in the store; the inner error says what happened to it.
+/// Verifies the stored checkpoint. The inner error means that it is missing or corrupt.
 fn stored(blobs: &BlobStore, best: Best) -> Result<Result<Digest, BlobError>, Error> {
     match blobs.copy_to(&best.state, &mut std::io::sink(), blobs.folder()) {
         Err(lost @ (BlobError::Missing { .. } | BlobError::Damaged { .. })) => Ok(Err(lost)),
@@ -77,7 +77,7 @@ fn stored(blobs: &BlobStore, best: Best) -> Result<Result<Digest, BlobError>, Er
     }
 }
 
-/// The state of a trial of `study`, to which `entries` fold, trained and stored again.
+/// Retrains a trial and stores its checkpoint. `study` is the result of replaying `entries`.
 fn train_again(
     execution: &Execution,
     entries: Vec<Entry>,

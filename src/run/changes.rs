@@ -1,4 +1,4 @@
-//! What has changed in a study file since a run of it began, and what can be done about it.
+//! Diffs a study file against the one that a run started with, and explains the user's options.
 
 use crate::run::folder::resume_command;
 use crate::study_file::StudyFile;
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use wallaby_core::study::Study;
 
-/// Keys that change no result: they may differ at any time.
+/// Keys that do not affect results, and so may change at any time.
 const FREE: [&str; 8] = [
     "run.slots",
     "run.device",
@@ -18,7 +18,7 @@ const FREE: [&str; 8] = [
     "data.path",
     "model.folder",
 ];
-/// Keys of which a run can be given other values.
+/// Budget keys, with the flag of `wallaby extend` that changes each.
 const BUDGET: [(&str, &str); 6] = [
     ("budget.trials", "--trials"),
     ("budget.epochs", "--epochs"),
@@ -28,10 +28,10 @@ const BUDGET: [(&str, &str); 6] = [
     ("budget.target", "--target"),
 ];
 
-/// A key with its value then and now; `None` where it is not given.
+/// A key with its old and new values; `None` where it is unset.
 pub(crate) type Change = (String, Option<Json>, Option<Json>);
 
-/// What differs between two studies in canonical form, by key.
+/// The keys that differ between two studies in canonical JSON.
 pub(crate) fn changes(then: &str, now: &str) -> Vec<Change> {
     let (then, now) = (leaves(then), leaves(now));
     let keys: std::collections::BTreeSet<&String> = then.keys().chain(now.keys()).collect();
@@ -42,7 +42,7 @@ pub(crate) fn changes(then: &str, now: &str) -> Vec<Change> {
 
 fn leaves(document: &str) -> BTreeMap<String, Json> {
     fn collect(key: String, value: Json, leaves: &mut BTreeMap<String, Json>) {
-        // A searched parameter is one thing, however much its table says.
+        // A searched parameter is compared as a whole, even if it is a table.
         let is_parameter = key.starts_with("search.space.");
         match value {
             Json::Object(fields) if !is_parameter => {
@@ -59,7 +59,7 @@ fn leaves(document: &str) -> BTreeMap<String, Json> {
     all
 }
 
-/// The study of a run in canonical form, with the budget that it has by now. `file` is any study file.
+/// A run's study in canonical JSON, with its current budget. `file` can be any study file.
 pub(crate) fn with_its_budget(study: &Study, file: &StudyFile) -> String {
     let mut file = file.clone();
     file.budget = study.creation.spec.budget;
@@ -71,8 +71,7 @@ pub(crate) fn with_its_budget(study: &Study, file: &StudyFile) -> String {
     then.to_string()
 }
 
-/// Says how the study that is to be run differs from the unfinished run in a folder, and what each
-/// choice means.
+/// Explains how the study differs from the unfinished run in `run`, and lists the user's options.
 pub(crate) fn choices(run: &Path, then: &str, now: &str) -> String {
     let (path, changes) = (run.display(), changes(then, now));
     let mut text = format!("{path} is not finished, and its study has changed since:\n");
@@ -93,7 +92,7 @@ pub(crate) fn choices(run: &Path, then: &str, now: &str) -> String {
     )
 }
 
-/// The flags that give a run its new budget, if nothing else has changed.
+/// The `wallaby extend` flags for the new budget. `None` if anything else has changed.
 fn budget_flags(changes: &[Change]) -> Option<String> {
     let flag = |(key, _, now): &Change| {
         let (_, flag) = BUDGET.iter().find(|(name, _)| name == key)?;

@@ -1,5 +1,5 @@
-//! What may go of a run, and its removal: checkpoints and partitions of a run that has ended, or
-//! a whole run. Never touches a run in use, a file that is not Wallaby's, or the best model.
+//! Deletes a run, or just the checkpoints and partitions of a run that has ended. Never touches a
+//! run in use or a file that is not Wallaby's, and deleting blobs keeps the best model.
 
 use crate::error::Error;
 use crate::run::code::ORIGINALS;
@@ -17,12 +17,12 @@ use wallaby_core::study::Phase;
 use wallaby_journal::format1::ORIGINAL;
 use wallaby_util::atomic_file::temporary_path;
 
-/// The folders that Wallaby makes in a run folder. Others may have put something into them.
+/// The subfolders that Wallaby creates in a run folder. They may also hold the user's files.
 const FOLDERS: [&str; 9] =
     ["blobs", "running", orders::FOLDER, "best", "export", TENSORBOARD, LOGS, ORIGINAL, ORIGINALS];
 
-/// The files that Wallaby writes, but for those of `blobs/` and `running/`. `run.json` goes last
-/// but for the lock: as long as it is there, a removal that was interrupted can be done again.
+/// The files that Wallaby writes, apart from `blobs/` and `running/`. `run.json` is deleted last,
+/// just before the lock, so that an interrupted removal can be repeated.
 const FILES: [&str; 21] = [
     "best/model.safetensors",
     "best/model.json",
@@ -47,24 +47,24 @@ const FILES: [&str; 21] = [
     "run.lock",
 ];
 
-/// How much of a run is to go.
+/// How much of a run to delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// The blobs of a run that has ended, but for the state of its best model.
+    /// The blobs of an ended run, except its best model's checkpoint.
     Blobs,
-    /// All of a run that has ended.
+    /// The whole run, if it has ended.
     EndedRun,
-    /// All of a run.
+    /// The whole run, even if it is unfinished.
     AnyRun,
 }
 
-/// Why a run stays as it is.
+/// Why a run is not cleaned.
 #[derive(Debug, Error)]
 pub(crate) enum Stays {
-    /// It may go on.
+    /// It can still be resumed.
     #[error("it has not ended")]
     Unfinished,
-    /// The blobs may be what the best model is made again from.
+    /// The blobs may be needed to retrain the best model.
     #[error("its best model is missing or corrupt; `wallaby resume` retrains it")]
     NoBestModel,
     /// It cannot be read or is in use.
@@ -78,13 +78,13 @@ impl<E: Into<Error>> From<E> for Stays {
     }
 }
 
-/// What is to be removed of one run, and the right to do it.
+/// The files to delete from one run. Holds the run's lock.
 pub(crate) struct Plan {
     folder: RunFolder,
     unneeded: Unneeded,
-    /// How many files.
+    /// The number of files to delete.
     pub(crate) files: u64,
-    /// Their bytes.
+    /// Their total size.
     pub(crate) bytes: u64,
     _lock: Lock,
 }
@@ -95,10 +95,10 @@ enum Unneeded {
 }
 
 impl Plan {
-    /// What goes of a run; nothing is removed yet.
+    /// Finds what to delete, without deleting anything.
     ///
     /// # Errors
-    /// Why the run stays as it is.
+    /// The reason to skip this run.
     pub(crate) fn new(folder: RunFolder, extent: Extent) -> Result<Self, Stays> {
         let about = folder.require()?;
         let lock = folder.lock()?;
@@ -118,7 +118,7 @@ impl Plan {
         let mut bytes = store.bytes_used()?;
         let mut digests = store.list()?;
         if let Some((_, best)) = recorded.study.best() {
-            // Read, and so verified: only then can the others be spared.
+            // Reading verifies the best checkpoint. Only then are the other blobs safe to delete.
             let read = store.copy_to(&best.state, &mut io::sink(), store.folder());
             bytes = bytes.saturating_sub(read.map_err(|_| Stays::NoBestModel)?);
             digests.retain(|digest| *digest != best.state);
@@ -149,10 +149,10 @@ impl Plan {
         Self { folder, unneeded: Unneeded::Paths(paths), files, bytes, _lock: lock }
     }
 
-    /// Removes it. The folder itself goes if nothing else lies in it.
+    /// Deletes the files, and the run folder if it is then empty.
     ///
     /// # Errors
-    /// What the system says of the first file that stays.
+    /// The I/O error of the first file that cannot be deleted.
     pub(crate) fn remove(self) -> Result<(), Error> {
         match self.unneeded {
             Unneeded::Blobs(store, digests) => {
@@ -165,7 +165,7 @@ impl Plan {
                 for path in &paths {
                     remove_file(path).map_err(|source| Error::file(path, source))?;
                 }
-                // Something of somebody else's may lie in them: then they stay.
+                // Folders that still hold the user's files fail to delete, and stay.
                 let folders = FOLDERS.iter().flat_map(|name| below(&self.folder.join(name)));
                 for folder in folders.chain([self.folder.path().to_owned()]) {
                     let _ = fs::remove_dir(folder);
@@ -176,8 +176,8 @@ impl Plan {
     }
 }
 
-/// What is Wallaby's in a run folder, in the order in which it goes. A link in place of a folder
-/// goes itself, not what it leads to.
+/// Wallaby's files in a run folder, in deletion order. If a subfolder is a symlink, the link is
+/// deleted, not its target.
 fn own(folder: &RunFolder) -> Vec<PathBuf> {
     let links = FOLDERS.map(|name| folder.join(name)).into_iter().filter(|path| path.is_symlink());
     let mut paths: Vec<PathBuf> = links.collect();
@@ -206,23 +206,23 @@ fn own(folder: &RunFolder) -> Vec<PathBuf> {
     let all = blobs.chain(slots).chain(orders).chain(journals).chain(written).chain(files);
     let own: Vec<PathBuf> = all.filter(|path| !is_linked(path)).collect();
     paths.extend(own);
-    // A folder of such a name is not ours.
+    // A folder with one of these file names is not Wallaby's.
     paths.retain(|path| path.symlink_metadata().is_ok_and(|about| !about.is_dir()));
     paths
 }
 
-/// What lies in a folder; nothing if it is none.
+/// A folder's entries; empty if it cannot be read.
 fn entries(folder: &Path) -> Vec<PathBuf> {
     fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
 }
 
-/// A path and all below it, a folder after what lies in it. Links are not followed.
+/// `path` and everything below it, in post-order. Does not follow symlinks.
 fn below(path: &Path) -> Vec<PathBuf> {
     let inside = if path.is_symlink() { Vec::new() } else { entries(path) };
     inside.iter().flat_map(|entry| below(entry)).chain([path.to_owned()]).collect()
 }
 
-/// Whether a file of the blob store has the name of a blob or a chunk, or of one that was not finished.
+/// Whether the file is named like a blob, a chunk or an unfinished write.
 fn is_blob(path: &Path) -> bool {
     let name = name_of(path);
     let digits = name.strip_suffix(".chunks").unwrap_or(&name);
@@ -230,19 +230,19 @@ fn is_blob(path: &Path) -> bool {
         || matches!(digits.len(), 62 | 64) && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Whether a file has what the program of a trial has printed.
+/// Whether the file is a trial's captured output.
 fn is_log(path: &Path) -> bool {
     let name = name_of(path);
     let trial = name.strip_prefix("trial-").and_then(|rest| rest.strip_suffix(".txt"));
     trial.is_some_and(|trial| trial.parse::<u32>().is_ok())
 }
 
-/// Whether a file notes what a slot runs.
+/// Whether the file records which unit a slot runs.
 fn is_slot(path: &Path) -> bool {
     name_of(path).bytes().all(|byte| byte.is_ascii_digit() || byte == b'-')
 }
 
-/// Whether a file was to become the journal when its process died.
+/// Whether the file is a temporary journal left by a crash.
 fn is_journal_aside(path: &Path) -> bool {
     name_of(path).starts_with("journal.redb.new-")
 }
@@ -258,7 +258,7 @@ fn remove_file(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Folders that hold something refuse to go.
+/// `remove_dir` fails on non-empty folders, which therefore stay.
 fn remove_empty_folders(root: &Path) {
     for entry in entries(root) {
         let _ = fs::remove_dir(entry);

@@ -1,4 +1,4 @@
-//! A study's code: how it is tied to the study, how it travels, and what it runs with.
+//! A study's code: tracking its source files, packing a snapshot, and locating it for a run.
 
 mod entry_point;
 pub(crate) mod python_host;
@@ -80,7 +80,7 @@ pub(crate) fn sources_of(file: &StudyFile) -> Sources {
     Sources::find(folder, &texts, &program.rules)
 }
 
-/// The files in `folder` that are not what a stored study started with.
+/// The files in `folder` that changed since the stored study started.
 pub(crate) fn changed<'a>(stored: &'a Facts, folder: &Path) -> Vec<&'a str> {
     let inline =
         stored.code.0.iter().filter(|(name, text)| {
@@ -89,10 +89,10 @@ pub(crate) fn changed<'a>(stored: &'a Facts, folder: &Path) -> Vec<&'a str> {
     inline.map(|(name, _)| name.as_str()).chain(stored.sources.changed(folder)).collect()
 }
 
-/// An archive, and lines on what it has and lacks.
+/// An archive, and summary lines on what it includes and excludes.
 type Packed = (Vec<u8>, Vec<String>);
 
-/// The project's snapshot. `private` never goes along.
+/// Packs a snapshot of the project. Paths in `private` are never included.
 pub(crate) fn pack(file: &StudyFile, private: &[&Path]) -> Result<Option<Packed>, Error> {
     let (Some(folder), Some(program)) = (folder_of(&file.models), &file.program) else {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! The folder of a run: what lies where, whose it is, and who may write to it now.
+//! The run folder: its layout, its metadata and its write lock.
 //!
 //! ```text
 //! runs/digits-1/
@@ -8,11 +8,11 @@
 //!   journal.redb      every decision and every result
 //!   journal.tail      the newest records, while the study runs
 //!   blobs/            partitions and checkpoints by digest
-//!   running/          what the trainers run at this moment
+//!   running/          the units in flight
 //!   metrics.csv       a line for each validated epoch
 //!   trials.csv        the ranking
-//!   report.html       all of it as a page
-//!   label.json        what people say of it
+//!   report.html       the HTML report
+//!   label.json        the user's tags and notes
 //!   best/             model.safetensors, config.json
 //! ```
 
@@ -30,35 +30,34 @@ use wallaby_core::ids::Digest;
 use wallaby_util::atomic_file::{self, Access};
 use wallaby_util::backoff::Backoff;
 
-/// Where runs lie unless it is said otherwise.
+/// The default parent folder of runs.
 pub(crate) const RUNS: &str = "runs";
 
-/// For how long those who only read a folder may keep others from it.
+/// How long a writer waits for readers to release the lock.
 const READERS_WAIT: Duration = Duration::from_secs(10);
 
-/// Where a run keeps what the programs of its trials print.
+/// The folder for the trials' captured output.
 pub(crate) const LOGS: &str = "logs";
 
 /// The folder of TensorBoard's files in a run folder.
 pub(crate) const TENSORBOARD: &str = "tensorboard";
 
-/// What people say of the run.
+/// The user's tags and notes.
 pub(crate) const LABEL: &str = "label.json";
 
-/// The file that the lock is on.
 const LOCK: &str = "run.lock";
 
-/// Whether a file may lie in the folder of a process that died before it had written `run.json`.
+/// Whether this file is written before `run.json`, and so may be left by an early crash.
 fn is_early(name: &OsStr) -> bool {
     [LOCK, "study.json", "study.json.new", "run.json.new"].iter().any(|early| name == *early)
 }
 
-/// What `run.json` says.
+/// The content of `run.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
     /// The version of the layout.
     pub format: u32,
-    /// The version of the program that made the folder.
+    /// The Wallaby version that created the folder.
     pub wallaby: String,
     /// The study's name.
     pub study: String,
@@ -68,15 +67,16 @@ pub struct About {
     pub ended: bool,
 }
 
-/// A run folder; the paths in it.
+/// The path of a run folder, with accessors for its files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunFolder(PathBuf);
 
-/// The right to write to a run folder, until it is dropped.
+/// A lock on a run folder, released on drop.
 #[derive(Debug)]
 pub struct Lock(#[allow(dead_code, reason = "held, not used")] File);
 
-/// Takes a lock that only readers have, who do not keep it for long; false if somebody has it who does.
+/// Takes the exclusive lock once short-lived readers release it. Returns false if a writer holds
+/// it, or on timeout.
 fn wait_for_readers(lock: &File) -> bool {
     let mut backoff = Backoff::constant(Duration::from_millis(5)).with_timeout(READERS_WAIT);
     while lock.try_lock_shared().is_ok() && lock.unlock().is_ok() {
@@ -90,12 +90,12 @@ fn wait_for_readers(lock: &File) -> bool {
 }
 
 impl RunFolder {
-    /// The folder at `path`, whether or not there is one.
+    /// The run folder at `path`, which need not exist.
     pub fn at(path: &Path) -> Self {
         Self(path.to_owned())
     }
 
-    /// The folder itself.
+    /// The folder's path.
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -115,11 +115,11 @@ impl RunFolder {
         self.join("blobs")
     }
 
-    /// Reads `run.json`; `None` if the folder does not exist, is empty, or was left by a process
-    /// that died before it had written it.
+    /// Reads `run.json`. Returns `None` if the folder is missing or empty, or its process died
+    /// before writing the file.
     ///
     /// # Errors
-    /// A newer format, a damaged file, or a folder of something else.
+    /// The format is newer, the file is corrupt, or the folder holds something else.
     pub fn about(&self) -> Result<Option<About>, FolderError> {
         let path = self.join("run.json");
         let text = match fs::read_to_string(&path) {
@@ -147,10 +147,10 @@ impl RunFolder {
         Ok(Some(about))
     }
 
-    /// As [`RunFolder::about`], for commands that need a run.
+    /// Like [`RunFolder::about`], for commands that need an existing run.
     ///
     /// # Errors
-    /// Also if there is none.
+    /// Also if the folder holds no run.
     pub fn require(&self) -> Result<About, FolderError> {
         let none = || FolderError::NotARun { path: self.0.clone() };
         match self.about() {
@@ -160,8 +160,8 @@ impl RunFolder {
         }
     }
 
-    /// Whether nothing lies here but what a process left that died early: its lock, and files
-    /// that it writes before `run.json`. Without the lock they are somebody else's.
+    /// Whether the folder is empty, or holds only what an early crash leaves: the lock and the
+    /// files written before `run.json`. Without the lock file, those belong to the user.
     fn is_vacant(&self) -> Result<bool, FolderError> {
         let entries = match fs::read_dir(&self.0) {
             Ok(entries) => entries,
@@ -177,7 +177,7 @@ impl RunFolder {
         FolderError::Occupied { path: self.0.clone() }
     }
 
-    /// Creates the folder if need be and takes its lock.
+    /// Creates the folder if needed and takes its exclusive lock.
     ///
     /// # Errors
     /// [`FolderError::InUse`] while another process holds it.
@@ -194,14 +194,14 @@ impl RunFolder {
                 return Err(self.trouble(wallaby_util::private::cannot_lock(&source, "--run")));
             }
         }
-        // The number is for messages only; the lock is what counts.
+        // The pid is only for error messages; the lock provides the exclusion.
         let note = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
         note.map_err(|source| self.trouble(source))?;
         Ok(Lock(file))
     }
 
-    /// The right to read a folder in which this process may not write: as long as it is held, no
-    /// other takes the lock. `None` if there is no lock to see; then nobody has it either.
+    /// Takes a shared lock, which keeps writers out, on a folder that may be read-only. `None` if
+    /// there is no lock file, in which case no process holds it.
     ///
     /// # Errors
     /// [`FolderError::InUse`] while another process holds the lock.
@@ -210,21 +210,21 @@ impl RunFolder {
         match file.try_lock_shared() {
             Ok(()) => Ok(Some(Lock(file))),
             Err(TryLockError::WouldBlock) => Err(self.in_use(file)),
-            // A file system that knows no locks.
+            // The file system does not support locks.
             Err(TryLockError::Error(_)) => Ok(None),
         }
     }
 
-    /// `lock` is held by the process whose number it holds.
+    /// The error for a held lock. The lock file contains its holder's pid.
     fn in_use(&self, mut lock: File) -> FolderError {
         let mut process = String::new();
-        // Without the number the message is poorer, and true.
+        // The message is still correct without the pid.
         let _ = lock.read_to_string(&mut process);
         FolderError::InUse { path: self.0.clone(), process: process.trim().to_owned() }
     }
 
-    /// Creates what is missing of the folder and of those that it is in, so that all of it is
-    /// still there after a loss of power.
+    /// Creates the folder and its missing ancestors, and syncs them so that they survive a power
+    /// loss.
     fn create(&self) -> io::Result<()> {
         let exists = |path: &Path| path.as_os_str().is_empty() || path.exists();
         let missing = self.0.ancestors().take_while(|path| !exists(path)).count();
@@ -235,22 +235,22 @@ impl RunFolder {
     /// Writes `run.json`.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub fn set_about(&self, about: &About) -> Result<(), FolderError> {
         let text = serde_json::to_string_pretty(about).expect("texts and numbers are JSON");
         self.write("run.json", (text + "\n").as_bytes())
     }
 
-    /// Writes a whole file of the folder: aside, then renamed, so that it is never half there.
-    /// Once this returns, it is there also after a loss of power.
+    /// Writes a file atomically, through a temporary file and a rename. It is durable once this
+    /// returns.
     ///
     /// # Errors
-    /// What the system says; nothing is left aside.
+    /// An I/O error. No temporary file is left behind.
     pub fn write(&self, name: &str, mut bytes: &[u8]) -> Result<(), FolderError> {
         self.write_from(name, &mut bytes)
     }
 
-    /// The same for content of any size.
+    /// Like [`RunFolder::write`], but streams the content.
     pub(crate) fn write_from(
         &self,
         name: &str,
@@ -262,18 +262,18 @@ impl RunFolder {
         written.map_err(|source| FolderError::File { path, source })
     }
 
-    /// What people say of the run.
+    /// The user's tags and notes.
     pub fn label(&self) -> Label {
         let text = fs::read_to_string(self.join(LABEL)).unwrap_or_default();
         serde_json::from_str(&text).unwrap_or_default()
     }
 
-    /// Keeps what somebody says anew of the run; gives back all that is said of it.
+    /// Applies a change to the tags and notes, and returns the result.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub fn change_label(&self, change: LabelChange) -> Result<Label, FolderError> {
-        // Of two people who write at once neither loses anything, where folders can be locked.
+        // Locking the folder, where supported, prevents lost updates from concurrent writers.
         let folder = fs::File::open(&self.0).map_err(|source| self.trouble(source))?;
         let _ = folder.lock();
         let mut label = self.label();
@@ -287,7 +287,7 @@ impl RunFolder {
         FolderError::File { path: self.0.clone(), source }
     }
 
-    /// The runs of a study in a folder of runs, by number: `runs/<study>-<n>`.
+    /// A study's runs in `root`, named `<study>-<n>`, sorted by number.
     ///
     /// # Errors
     /// If the folder exists and cannot be read.
@@ -314,13 +314,13 @@ impl RunFolder {
     }
 }
 
-/// A number as [`RunFolder::numbered`] writes it: any other name is not one of ours.
+/// Parses a run number only in the exact form that [`RunFolder::numbered`] writes.
 fn number_in(text: &str) -> Option<u64> {
     text.parse().ok().filter(|number: &u64| number.to_string() == text)
 }
 
 impl About {
-    /// A run that begins now.
+    /// The metadata of a new run.
     pub fn new(study: &str, fingerprint: Digest) -> Self {
         Self {
             format: FORMAT,
@@ -332,8 +332,8 @@ impl About {
     }
 }
 
-/// How many files lie in a folder and below, and their bytes. What vanishes meanwhile is not
-/// counted, links are not followed.
+/// The number of files under `path` and their total bytes. Skips files that vanish meanwhile, and
+/// does not follow symlinks.
 pub(crate) fn weigh(path: &Path) -> (u64, u64) {
     let Ok(about) = std::fs::symlink_metadata(path) else { return (0, 0) };
     if !about.is_dir() {

@@ -1,4 +1,4 @@
-//! Results that a study knows before it begins: of earlier runs, or from a table of trials.
+//! Prior results that warm-start a study (`search.known`), from earlier runs or CSV tables.
 
 use crate::error::Error;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,12 @@ use wallaby_core::spec::{Known, Spec};
 use wallaby_core::value::{Config, Value};
 use wallaby_data::formula::unescape;
 
-/// Reads `search.known`: run folders, and tables whose columns have the names of parameters (with or
-/// without `config.` before them) and of the study's metrics. What lies out of the study's ranges, or
-/// has no result, is left out; how many rows that are comes with them.
+/// Reads `search.known`: run folders, and tables whose columns are named after parameters (with or
+/// without `config.`) and the study's metrics. Skips rows that are outside the search space or have
+/// no result, and also returns their number.
 ///
 /// # Errors
-/// A file that cannot be read, a table without results or without parameters.
+/// A file is unreadable, or a table has no results or no parameters.
 pub(crate) fn read(paths: &[String], spec: &Spec) -> Result<(Vec<Known>, usize), Error> {
     let (mut known, mut left_out) = (Vec::new(), 0);
     for path in paths.iter().map(Path::new) {
@@ -82,7 +82,7 @@ impl<'a> Table<'a> {
             let config = given
                 .map(|(at, name, domain)| Some(((*name).clone(), read_value(domain, cell(*at))?)));
             let Some(mut config) = config.collect::<Option<Config>>() else { continue };
-            // Tables also tell the defaults of what was not there.
+            // Tables also list defaults for inactive conditional parameters.
             self.space.leave_out(&mut config);
             let is_there = |config: &Config| {
                 let point = self.space.point_of(config);
@@ -97,7 +97,7 @@ impl<'a> Table<'a> {
     }
 }
 
-/// The value of this domain that a cell stands for.
+/// Parses a cell as a value of `domain`.
 fn read_value(domain: &Domain, cell: &str) -> Option<Value> {
     match domain {
         Domain::Choice(values) | Domain::Ordered(values) => {
@@ -105,7 +105,7 @@ fn read_value(domain: &Domain, cell: &str) -> Option<Value> {
                 |text: &str| values.iter().find(|value| value.to_string().trim() == text.trim());
             find(unescape(cell)).or_else(|| find(cell)).cloned()
         }
-        // Other programs write whole numbers with a fraction where some are missing.
+        // Other tools write integers as floats in columns with missing values.
         Domain::Int { .. } => Value::Float(cell.parse().ok()?).as_i64().map(Value::Int),
         Domain::Float { .. } => cell.parse().ok().map(Value::Float),
     }

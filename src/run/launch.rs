@@ -1,5 +1,5 @@
-//! From a study file to a study that can run: understands and cuts the data, and sets up what units
-//! work with.
+//! Turns a study file into a runnable study: inspects and partitions the data, and sets up the
+//! executor.
 
 mod execution;
 mod site;
@@ -32,26 +32,26 @@ use wallaby_train::Registry;
 /// The only node of a run on one machine.
 pub(crate) const THIS_NODE: NodeId = NodeId(1);
 
-/// A study whose data was understood.
+/// A study whose data has been inspected, but not yet partitioned.
 pub(crate) struct Understood {
     pub(crate) file: StudyFile,
     pub(crate) data: Data,
     pub(crate) problem: Problem,
     pub(crate) spec: Spec,
-    /// What its owner may not expect, a sentence each.
+    /// Warnings and notes for the user, one sentence each.
     pub(crate) remarks: Vec<String>,
     /// The snapshot of its project, unless that runs in place.
     pub(crate) archive: Option<Vec<u8>>,
 }
 
-/// What was found of a study's data.
+/// The result of inspecting a study's data.
 pub(crate) enum Data {
-    /// A command or function loads its own.
+    /// A command or function loads its own data.
     Absent,
     Preprocessed(Box<DataPlan>),
     Raw(Box<RawPlan>),
     Files(StudyShards),
-    /// That of another study, which is cut already.
+    /// Another study's data, already partitioned.
     Reused(Box<(Manifest, Facts)>),
 }
 
@@ -67,12 +67,12 @@ impl Data {
     }
 }
 
-/// A study whose data is cut: it can begin.
+/// A study whose data is partitioned, ready to start.
 pub(crate) struct Prepared {
     pub(crate) file: StudyFile,
     pub(crate) creation: Creation,
-    /// The blobs of the manifest, as users' shards or files in a folder that goes with this; none of data that another study
-    /// has.
+    /// The manifest's blobs: the user's shards, or files in a temporary folder that is deleted on
+    /// drop. Empty for data reused from another study.
     pub(crate) parts: Vec<PartFile>,
     folder: Scratch,
 }
@@ -92,7 +92,7 @@ pub(crate) fn confine(file: &mut StudyFile, uploads: PathBuf) -> Result<(), Erro
     Ok(())
 }
 
-/// What may stand in no study of somebody else, who may use nothing of this computer but a folder.
+/// Rejects a setting that would give an untrusted study access to this machine.
 fn refuse_own(what: &str) -> Result<(), Error> {
     let help = "`wallaby submit` starts such a study where its files are";
     Err(Error::Unfit(format!("{what}: {help}")))
@@ -114,7 +114,7 @@ fn refuse_other_files(data: &DataSpec, uploads: &Path) -> Result<(), Error> {
         let path = &source.path;
         let part = || source.folder.join(path.rsplit_once('#').map_or(path.as_str(), |it| it.0));
         let whole = source.folder.join(path);
-        // Without links, and without `..`.
+        // Resolves symlinks and `..`.
         let place = if whole.exists() { whole } else { part() }.canonicalize();
         if !place.is_ok_and(|place| place.is_file() && place.starts_with(&uploads)) {
             let expected = "expected a file that was uploaded here";
@@ -124,7 +124,7 @@ fn refuse_other_files(data: &DataSpec, uploads: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// The text of a study file, TOML or JSON, with paths relative to the working directory.
+/// Parses a study file's text, TOML or JSON. Its paths are relative to the working directory.
 pub(crate) fn parse_study(
     text: &str,
     overrides: &[String],
@@ -134,7 +134,7 @@ pub(crate) fn parse_study(
     StudyFile::parse(text, name, overrides, &registry.declared()).map_err(Error::Mistakes)
 }
 
-/// A study file, read and checked.
+/// Reads and validates a study file. `-` is standard input.
 pub(crate) fn read_study(
     path: &Path,
     overrides: &[String],
@@ -147,7 +147,7 @@ pub(crate) fn read_study(
         return parse_study(&text, overrides, registry);
     }
     let kind = std::fs::metadata(path).map_err(refused)?.file_type();
-    // Reading a pipe would wait for somebody to write.
+    // Reading a pipe could block forever.
     if !kind.is_file() && !kind.is_dir() {
         let path = path.display();
         let problem = format!("{path}: is a pipe or a device, expected a study file, TOML or JSON");
@@ -176,13 +176,13 @@ fn no_study_file(path: &Path, source: std::io::Error) -> Error {
     }
 }
 
-/// Looks at the data of a study, and learns what becomes of it. `tell` hears how far each pass over
-/// the rows is, also when the data is cut.
+/// Scans a study's data, and infers the task and the preprocessing. `tell` receives the progress of
+/// each pass over the rows, including the later partitioning.
 pub(crate) fn understand(file: StudyFile, tell: Tell) -> Result<Understood, Error> {
     understand_by(file, tell, &StudyShards::here)
 }
 
-/// The same, where `find` finds the shards of `data.format = "files"`.
+/// Like [`understand`], with `find` to locate the shards of `data.format = "files"`.
 pub(crate) fn understand_by(
     file: StudyFile,
     tell: Tell,
@@ -217,7 +217,7 @@ pub(crate) fn understand_by(
     Ok(Understood { file, data, problem, spec, remarks, archive: None })
 }
 
-/// The same with the data of another study, which is cut already.
+/// Like [`understand`], reusing another study's partitioned data.
 pub(crate) fn understand_with(
     file: StudyFile,
     other: &Creation,
@@ -240,7 +240,7 @@ pub(crate) fn understand_with(
 }
 
 impl Understood {
-    /// With models that can learn from such data, and code that is there.
+    /// Checks that the code exists and that the model families support the data.
     pub(crate) fn with_fitting(self, registry: &Registry) -> Result<Self, Error> {
         if let Some(why) = code::missing(&self.spec.models) {
             return Err(Error::Unfit(why));
@@ -268,7 +268,7 @@ impl Understood {
         Err(Error::Unfit(lines.join("\n")))
     }
 
-    /// Settings that are about another task, and would only seem to matter.
+    /// Errors for settings that apply only to another kind of task.
     fn without_effect(&self, registry: &Registry) -> Vec<String> {
         let (names, task) = match self.problem.task {
             Task::Regression => (&["class_weights", "label_smoothing"][..], "a regression"),
@@ -291,7 +291,7 @@ impl Understood {
         lines
     }
 
-    /// With the results that the study knows before it begins.
+    /// Loads the prior results of `search.known`.
     pub(crate) fn with_known(mut self) -> Result<Self, Error> {
         let (known, left_out) = known::read(&self.file.known, &self.spec)?;
         if !known.is_empty() {
@@ -304,7 +304,7 @@ impl Understood {
         Ok(self)
     }
 
-    /// With a snapshot of its project, if it has one. `private` files stay behind.
+    /// Packs a snapshot of the project, if there is one, without the `private` files.
     pub(crate) fn with_snapshot(mut self, private: &[&Path]) -> Result<Self, Error> {
         let shards: Vec<String> = match &self.data {
             Data::Files(files) => files.shards.all().map(|shard| shard.found.path()).collect(),
@@ -319,7 +319,7 @@ impl Understood {
         Ok(self)
     }
 
-    /// The same, only if `code.snapshot` asks for it.
+    /// Packs a snapshot only if `code.snapshot` is set.
     pub(crate) fn for_local_run(self) -> Result<Self, Error> {
         if self.file.program.as_ref().is_some_and(|it| it.snapshot) {
             self.with_snapshot(&[])
@@ -328,10 +328,10 @@ impl Understood {
         }
     }
 
-    /// Cuts the data, in a new folder in `parent`.
+    /// Partitions the data into a new temporary folder in `parent`.
     pub(crate) fn prepare(self, parent: &Path) -> Result<Prepared, Error> {
         let Self { file, data, problem, spec, archive, .. } = self;
-        // Whether a run folder can be made there, others say better.
+        // If `parent` is not writable, creating the run folder reports that with a better message.
         let folder = Scratch::new(parent).or_else(|_| Scratch::new(&std::env::temp_dir()))?;
         let (failed, mut facts) =
             (|error| blamed(&file, error), Facts::new(problem, Transform::default()));
@@ -380,7 +380,7 @@ impl Understood {
 }
 
 impl Prepared {
-    /// Brings the data into a store, except what it has.
+    /// Adds the data to the blob store, skipping partitions that it already has.
     pub(crate) fn store(&self, blobs: &Arc<BlobStore>) -> Result<(), Error> {
         self.parts.iter().try_for_each(|part| match part.path.starts_with(self.folder.path()) {
             true if blobs.contains(&Digest(part.digest)) => Ok(()),
@@ -388,7 +388,7 @@ impl Prepared {
         })
     }
 
-    /// Users' shards stay where they are.
+    /// The user's shards are linked, not copied.
     fn store_part(&self, part: &PartFile, blobs: &Arc<BlobStore>) -> Result<(), Error> {
         Ok(match part.path.starts_with(self.folder.path()) {
             true => blobs.put_file(&part.path, Digest(part.digest)),
@@ -397,7 +397,7 @@ impl Prepared {
     }
 }
 
-/// The files of the data, and what the journal has of them.
+/// The data's files, and their manifest for the journal.
 fn manifest_of(parts: Parts) -> (Vec<PartFile>, Manifest) {
     let Parts { partitions, validation, test } = parts;
     let manifest = Manifest {
@@ -411,7 +411,7 @@ fn manifest_of(parts: Parts) -> (Vec<PartFile>, Manifest) {
     (partitions.into_iter().chain([validation]).chain(test).collect(), manifest)
 }
 
-/// The same for files that user code reads.
+/// Like [`manifest_of`], for shards that user code reads.
 fn as_shards(parts: Parts, replicas: Option<u32>) -> (Vec<PartFile>, Manifest) {
     let shard = |part: &PartFile| {
         let name = part.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -427,7 +427,8 @@ fn as_shards(parts: Parts, replicas: Option<u32>) -> (Vec<PartFile>, Manifest) {
     (manifest_of(parts).0, Manifest::of_shards(shards))
 }
 
-/// A partition, and the same to validate with, for those who read data of their own: every node has them.
+/// A one-row placeholder for training and validation, for programs that load their own data. Every
+/// node has it.
 fn nothing(folder: &Path) -> Result<Parts, Error> {
     let bytes = Partition::of_numbers(1, vec![0.0], Target::Values(vec![0.0])).to_bytes(None);
     let part = part_file(folder.join("nothing.safetensors"), &bytes)?;
@@ -454,12 +455,12 @@ pub(crate) fn blamed(file: &StudyFile, error: DataError) -> Error {
     Error::StudyData { blame: before + &file.blame(&error), excerpt, error: Box::new(error) }
 }
 
-/// Understands and cuts the data of a study, of which a moment is enough.
+/// Inspects and partitions a study's data in a temporary folder, without reporting progress.
 pub(crate) fn prepare_quietly(file: StudyFile) -> Result<Prepared, Error> {
     understand(file, Arc::new(|_| ()))?.prepare(&std::env::temp_dir())
 }
 
-/// Brings a part of the data to the store, cut again from where it came from.
+/// A callback that restores a missing blob by partitioning the source data again.
 pub(crate) fn source_of(file: &StudyFile, blobs: &Arc<BlobStore>) -> Box<Source> {
     let (file, blobs) = (file.clone(), Arc::clone(blobs));
     Box::new(move |wanted| {
@@ -472,10 +473,10 @@ pub(crate) fn source_of(file: &StudyFile, blobs: &Arc<BlobStore>) -> Box<Source>
     })
 }
 
-/// Stores again what the store lacks of a study's data, read from its source.
+/// Restores a study's missing data blobs from their source.
 ///
 /// # Errors
-/// No room. That the source is gone is none: the study then waits for its data.
+/// The disk is full. A missing source is not an error: the study then waits for its data.
 pub(crate) fn restore_data(
     file: &StudyFile,
     manifest: &Manifest,

@@ -1,5 +1,5 @@
-//! A run folder opened to run its study: the data folder of a cluster of one node, and the study in
-//! it. Which folder that is, whose it is, and what an earlier process left there.
+//! Opens a run folder to run its study. The folder is the data folder of a single-node cluster.
+//! Chooses the folder, checks that it belongs to this study, and recovers from an earlier process.
 
 use crate::error::Error;
 use crate::format::text::listed;
@@ -25,10 +25,11 @@ use wallaby_core::study::Study;
 use wallaby_journal::{Journal, Recovery};
 use wallaby_train::Registry;
 
-/// The number of the study of a run folder.
+/// The id of the only study in a run folder.
 pub(crate) const THE_STUDY: StudyId = StudyId(0);
 
-/// Which run folder a command is to work in.
+/// Chooses and locks the run folder: `run` if given, else an unfinished run of the same study in
+/// `runs`, else a new one.
 pub(crate) fn choose_folder(
     prepared: &mut Prepared,
     run: Option<&Path>,
@@ -42,8 +43,8 @@ pub(crate) fn choose_folder(
     let fingerprint = prepared.creation.fingerprint.to_string();
     if let Some(path) = run {
         let folder = RunFolder::at(path);
-        // Before the lock, whose file is not to lie in a folder that is somebody else's; and once
-        // more, because another process may have made the folder its own in between.
+        // Check before locking, so that no lock file is created in an unrelated folder. Check again
+        // afterwards, because another process may have claimed the folder in between.
         require_ours(&folder, &fingerprint, new)?;
         let lock = folder.lock()?;
         require_ours(&folder, &fingerprint, new)?;
@@ -73,8 +74,8 @@ pub(crate) fn choose_folder(
     new_folder(runs, study, last)
 }
 
-/// Makes `prepared` the study of a run that it would resume, if the two differ only in defaults or in
-/// a budget that was extended since.
+/// Replaces the study in `prepared` with that of a resumable run, if they differ only in defaults
+/// or in a budget that was extended since.
 fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result<(), Error> {
     let folders = match run {
         Some(path) => vec![(0, RunFolder::at(path))],
@@ -152,7 +153,7 @@ fn refuse_changed_code(
     Err(FolderError::Changed { choices }.into())
 }
 
-/// Refuses the folder of another study, and any study's if a `new` one is to begin.
+/// Fails if the folder belongs to another study, or to any study when a `new` run is requested.
 pub(crate) fn require_ours(
     folder: &RunFolder,
     fingerprint: &str,
@@ -168,19 +169,19 @@ pub(crate) fn require_ours(
     }
 }
 
-/// Whether the study can be gone on with here. A folder that cannot be read, or is something else,
-/// is not in the way of a new one.
+/// Whether the folder holds an unfinished run of this study. An unreadable or unrelated folder does
+/// not, so it never blocks a new run.
 fn is_unfinished(folder: &RunFolder, fingerprint: &str) -> bool {
     matches!(folder.about(), Ok(Some(about)) if about.fingerprint == fingerprint && !about.ended)
 }
 
-/// Whether a run has begun, has not ended, and nobody runs it.
+/// Whether a run has started but not ended, and no process is running it.
 fn waits_for_its_user(run: &RunFolder) -> bool {
     let is_open = matches!(run.about(), Ok(Some(about)) if !about.ended);
     is_open && run.journal().exists() && run.lock().is_ok()
 }
 
-/// The first folder after number `last` that nobody has.
+/// Claims the first unused folder numbered above `last`.
 fn new_folder(runs: &Path, study: &str, last: u64) -> Result<(RunFolder, Lock), Error> {
     let mut number = last;
     loop {
@@ -190,7 +191,7 @@ fn new_folder(runs: &Path, study: &str, last: u64) -> Result<(RunFolder, Lock), 
         };
         number = number.checked_add(1).ok_or_else(used_up)?;
         let folder = RunFolder::numbered(runs, study, number);
-        // Two processes may look at the same moment: the lock tells who was first.
+        // Two processes may race for a number; the lock decides.
         match folder.lock() {
             Ok(lock) if folder.about()?.is_none() => return Ok((folder, lock)),
             Ok(_) | Err(FolderError::InUse { .. }) => {}
@@ -199,28 +200,28 @@ fn new_folder(runs: &Path, study: &str, last: u64) -> Result<(RunFolder, Lock), 
     }
 }
 
-/// A run folder whose study can go on.
+/// A locked run folder, ready to start or resume its study.
 pub(crate) struct OpenRun {
     pub(crate) folder: RunFolder,
     pub(crate) journal: Journal,
     pub(crate) recovery: Recovery,
     pub(crate) blobs: Arc<BlobStore>,
-    /// The study as its journal tells it, or as it is about to begin.
+    /// The study as replayed from its journal, or a new one.
     pub(crate) study: Study,
-    /// How many of its records there are.
+    /// The number of its records in the journal.
     pub(crate) recorded: usize,
     pub(crate) facts: Facts,
     pub(crate) file: StudyFile,
     pub(crate) site: Site,
     pub(crate) registry: Registry,
-    /// Whether there are blobs of a journal that is gone: the study starts from its beginning.
+    /// Whether the folder has blobs but no journal. The study then starts from scratch.
     pub(crate) journal_lost: bool,
     _lock: Lock,
 }
 
 impl OpenRun {
-    /// Opens a run, or prepares its beginning if its journal is empty: then the data is needed,
-    /// from `prepared` or read again.
+    /// Opens a run. If its journal is empty, stores the data first, from `prepared` or by reading
+    /// it again.
     pub(crate) async fn open(
         folder: RunFolder,
         lock: Lock,
@@ -284,17 +285,17 @@ impl OpenRun {
             journal_lost,
             _lock: lock,
         };
-        // What keeps every unit from running is told at once.
+        // Fail now on errors that would make every unit fail.
         run.execution()?;
         Ok(run)
     }
 
-    /// The records of the study as they are now.
+    /// The study's current journal entries.
     pub(crate) async fn entries(&self) -> Result<Vec<Entry>, Error> {
         Ok(entries_of(THE_STUDY, &self.journal.read(Seq(0)).await?)?)
     }
 
-    /// What the units of the study work with here.
+    /// An executor for the study's units.
     pub(crate) fn execution(&self) -> Result<Execution, Error> {
         execution(
             &self.site,
@@ -306,7 +307,7 @@ impl OpenRun {
         )
     }
 
-    /// Makes the same for the node.
+    /// An executor factory for the node.
     pub(crate) fn make_bench(&self) -> Arc<MakeBench> {
         let site = self.site.clone();
         let (folder, file, registry) =
@@ -333,13 +334,13 @@ fn execution(
     Ok(execution)
 }
 
-/// Whether there is anything in the folder of blobs, which a journal is opened before.
+/// Whether the blob folder is non-empty. The journal is always created before any blob.
 fn has_blobs(folder: &RunFolder) -> bool {
     std::fs::read_dir(folder.blobs()).is_ok_and(|mut entries| entries.next().is_some())
 }
 
-/// Reads and cuts the data of a run that has begun, but has not recorded that yet: it must be the
-/// data that it began with.
+/// Reads and partitions the data of a run that died before its first record. The data must not have
+/// changed since.
 fn prepare_again(
     folder: &RunFolder,
     about: Option<About>,
@@ -357,13 +358,13 @@ fn prepare_again(
     }
 }
 
-/// Stores the data of a study that is about to begin.
+/// Stores the data of a new study.
 fn begin(prepared: Prepared, blobs: &Arc<BlobStore>) -> Result<Study, Error> {
     prepared.store(blobs)?;
     Ok(Study::new(prepared.creation))
 }
 
-/// Removes what an earlier process left behind that nobody needs.
+/// Deletes unreferenced blobs that an earlier process left behind.
 fn remove_leftovers(study: &Study, blobs: &BlobStore) -> Result<(), Error> {
     let needed = study.blobs();
     for digest in blobs.list()?.iter().filter(|digest| !needed.contains(digest)) {

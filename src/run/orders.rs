@@ -1,5 +1,5 @@
-//! What somebody wants of a run that another process may be running: a file for each order in the run
-//! folder, which whoever runs the study takes.
+//! Control requests for a run that another process may be running. Each is a file in the run
+//! folder's `orders/`, which the running process polls.
 
 use crate::error::Error;
 use crate::run::folder::{FolderError, Lock, RunFolder};
@@ -10,41 +10,42 @@ use wallaby_core::encoding::{Format, decode, encode};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 
-/// The folder of the orders in a run folder.
+/// The inbox's folder within a run folder.
 pub(crate) const FOLDER: &str = "orders";
 
-/// How often whoever runs a study looks for orders.
+/// How often the running process polls the inbox.
 pub(crate) const LOOK: Duration = Duration::from_millis(200);
 
-/// How long that process may take.
+/// How long to wait for the running process to pick up a request.
 const TAKEN: Duration = Duration::from_secs(30);
 
-/// An order that nobody has taken yet.
+/// A pending request in the inbox.
 pub(crate) struct Order {
     path: PathBuf,
-    /// What is wanted of the study.
+    /// The event to apply to the study.
     pub(crate) event: Event,
 }
 
-/// What became of an order.
+/// The outcome of submitting a request.
 pub(crate) enum Given {
-    /// Nobody runs the study: the order waits, and this is the right to run it.
+    /// No process runs the study. The request is pending, and the caller gets the lock to run it.
     Idle(Lock),
-    /// The process that runs the study has taken it.
+    /// The running process picked up the request.
     Taken,
-    /// This process uses the folder, and has not taken it.
+    /// The process with this pid holds the folder, and did not pick up the request in time.
     Waits(String),
 }
 
 impl Order {
-    /// It was carried out.
+    /// Deletes the request once it has been applied.
     pub(crate) fn remove(self) {
-        // One that stays is carried out again, which changes nothing but for a configuration.
+        // If deletion fails, it is applied again. That is idempotent, except for enqueuing a
+        // configuration.
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// The pending orders, oldest first; an error for each file that cannot be read.
+/// The pending requests, oldest first, with an error for each unreadable file.
 pub(crate) fn waiting(folder: &RunFolder) -> Vec<Result<Order, FolderError>> {
     let entries = fs::read_dir(folder.join(FOLDER)).into_iter().flatten().flatten();
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
@@ -52,7 +53,7 @@ pub(crate) fn waiting(folder: &RunFolder) -> Vec<Result<Order, FolderError>> {
     paths.sort();
     let order = |path: PathBuf| {
         let event = match fs::read(&path) {
-            // Taken or withdrawn in the meantime.
+            // Picked up or withdrawn in the meantime.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
             Err(error) => Err(error.to_string()),
             Ok(bytes) => decode::<Event>(&bytes).map_err(|error| error.to_string()),
@@ -65,12 +66,12 @@ pub(crate) fn waiting(folder: &RunFolder) -> Vec<Result<Order, FolderError>> {
     paths.into_iter().filter_map(order).collect()
 }
 
-/// The idempotency key in the name of an order: `TIME-PROCESS.KEY.order`.
+/// The idempotency key in a request's file name: `TIME-PROCESS.KEY.order`.
 fn key_of(path: &Path) -> Option<Digest> {
     Digest::from_hex(Path::new(path.file_stem()?).extension()?.to_str()?)
 }
 
-/// Takes back such orders that nobody has taken.
+/// Deletes the pending requests for `event`.
 pub(crate) fn withdraw(folder: &RunFolder, event: &Event) {
     waiting(folder)
         .into_iter()
@@ -79,15 +80,15 @@ pub(crate) fn withdraw(folder: &RunFolder, event: &Event) {
         .for_each(Order::remove);
 }
 
-/// Whether a file has the name of an order.
+/// Whether the file is named like a request.
 pub(crate) fn is_order(path: &Path) -> bool {
     path.extension().is_some_and(|end| end == "order")
 }
 
-/// Leaves an order, and waits until it is taken by whoever runs the study.
+/// Writes a request, and waits for the running process, if any, to pick it up.
 ///
 /// # Errors
-/// The folder cannot be written to.
+/// The folder is not writable.
 pub(crate) fn give(folder: &RunFolder, event: &Event) -> Result<Given, Error> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let key = if let Event::Once(key, _) = event { format!(".{key}") } else { String::new() };
@@ -97,7 +98,7 @@ pub(crate) fn give(folder: &RunFolder, event: &Event) -> Result<Given, Error> {
     let (path, began) = (folder.join(&name), Instant::now());
     loop {
         match folder.lock() {
-            // Whoever ran the study may have taken it and ended since, such as after a pause.
+            // The running process may have applied it and exited since, for example after a pause.
             Ok(_) if !path.exists() => return Ok(Given::Taken),
             Ok(lock) => return Ok(Given::Idle(lock)),
             Err(FolderError::InUse { .. }) if !path.exists() => return Ok(Given::Taken),

@@ -1,5 +1,5 @@
-//! A run in a few facts, for lists of runs: whose it is, where it stands, what it found. Tells
-//! something of every run folder, also of one that is in use, damaged, or of a newer version.
+//! A short summary of a run, for listings: its study, state and best result. Works for every run
+//! folder, even one that is in use, corrupt, or from a newer version.
 
 use crate::api::responses::{ListedBest, ListedStudy};
 use crate::error::Error;
@@ -13,23 +13,20 @@ use wallaby_core::ids::Moment;
 use wallaby_core::study::{Phase, Study};
 use wallaby_journal::JournalError;
 
-/// Where a run stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum State {
-    /// A process has it, of this number; empty if it is not one process that has it.
+    /// Running in the process with this pid. Empty for a cluster study.
     Running(String),
-    /// All of it is done.
     Ended,
-    /// It stopped in order, and may go on; why.
+    /// Stopped cleanly for this reason, and resumable.
     Paused(String),
-    /// It stopped anyhow, and may go on.
+    /// Stopped uncleanly, and resumable.
     Interrupted,
-    /// It cannot be read; why.
+    /// Unreadable for this reason.
     Unreadable(String),
 }
 
 impl State {
-    /// In a word.
     pub(crate) fn word(&self) -> &'static str {
         match self {
             State::Running(_) => "running",
@@ -40,7 +37,7 @@ impl State {
         }
     }
 
-    /// The process that has the run.
+    /// The pid of the process that runs the study.
     pub(crate) fn process(&self) -> Option<u32> {
         match self {
             State::Running(process) => process.parse().ok(),
@@ -48,7 +45,6 @@ impl State {
         }
     }
 
-    /// Of a run that was read.
     pub(crate) fn of(recorded: &Recorded) -> Self {
         match (recorded.runner(), &recorded.study.phase) {
             (Some(process), _) => State::Running(process),
@@ -59,44 +55,41 @@ impl State {
     }
 }
 
-/// What a journal adds to `run.json`.
+/// The part of a run's summary that comes from its journal.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Progress {
     /// Trials that have ended.
     pub(crate) ended: usize,
-    /// Trials that there will be at most.
+    /// The maximum number of trials.
     pub(crate) trials: u64,
-    /// How much of it is done, from 0 to 1.
+    /// The fraction done, from 0 to 1.
     pub(crate) done: f64,
-    /// For how long it has run, in seconds.
+    /// Running time.
     pub(crate) seconds: f64,
     /// The objective's metric.
     pub(crate) metric: String,
     /// The best trial's number and its objective.
     pub(crate) best: Option<(u32, f64)>,
-    /// The best objective after more and more trials.
+    /// The best objective so far, by number of trials.
     pub(crate) curve: Vec<(u32, f64)>,
-    /// When it began.
     pub(crate) began: Moment,
-    /// When something was recorded last.
+    /// The time of the last record.
     pub(crate) last: Moment,
 }
 
-/// A run in a few facts.
+/// A run's summary.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Overview {
-    /// The folder.
     pub(crate) folder: RunFolder,
-    /// The study's name; empty if even that cannot be read.
+    /// The study's name; empty if it cannot be read.
     pub(crate) study: String,
-    /// Where it stands.
     pub(crate) state: State,
-    /// `None` if the journal cannot be read, or says nothing yet.
+    /// `None` if the journal is unreadable or empty.
     pub(crate) progress: Option<Progress>,
 }
 
 impl Overview {
-    /// Of a folder whose journal `read` reads; `None` if there is no run in it.
+    /// Summarises a folder, using `read` for its journal. `None` if it holds no run.
     pub(crate) fn read_by(
         folder: RunFolder,
         read: impl FnOnce(&RunFolder) -> Result<(State, Progress), Error>,
@@ -123,7 +116,7 @@ impl Overview {
         Self { folder, study, state, progress: None }
     }
 
-    /// For scripts.
+    /// The machine-readable form.
     pub(crate) fn printed(&self) -> ListedStudy {
         let why = match &self.state {
             State::Unreadable(why) | State::Paused(why) => Some(why.clone()),
@@ -157,7 +150,6 @@ impl Overview {
 }
 
 impl Progress {
-    /// Of a run that was read.
     pub(crate) fn of(recorded: &Recorded) -> Self {
         let study: &Study = &recorded.study;
         let at = |entry: Option<&wallaby_core::record::Entry>| entry.map_or(Moment(0), |e| e.at);
@@ -176,12 +168,12 @@ impl Progress {
     }
 }
 
-/// What an overview takes from a journal.
+/// The parts of an overview that come from the journal.
 pub(crate) fn state_and_progress(recorded: &Recorded) -> (State, Progress) {
     (State::of(recorded), Progress::of(recorded))
 }
 
-/// The folders in a folder of runs, by name; numbers in names by size.
+/// The subfolders of `root` in natural order.
 ///
 /// # Errors
 /// If the folder exists and cannot be read.
@@ -197,7 +189,7 @@ pub(crate) fn runs_in(root: &Path) -> Result<Vec<RunFolder>, Error> {
     Ok(runs)
 }
 
-/// The name without its number, and its number: `digits-9` comes before `digits-10`.
+/// Splits off a trailing number, so that `digits-9` sorts before `digits-10`.
 fn order_of(name: &str) -> (String, u64) {
     let numbered = name.rsplit_once('-').and_then(|(name, n)| Some((name, n.parse().ok()?)));
     numbered.map_or((name.to_owned(), 0), |(name, number)| (name.to_owned(), number))

@@ -1,5 +1,5 @@
-//! Answers of the best model of a run for rows of a file. Scales as in training; trains nothing,
-//! except that a best model that was lost is made again from the journal.
+//! Predicts the rows of a file with a run's best model, preprocessed as in training. Trains only to
+//! restore a lost best checkpoint from the journal.
 
 use crate::error::Error;
 use crate::format::sheet::{CsvWriter, Formulas};
@@ -19,7 +19,7 @@ use wallaby_data::{
 };
 use wallaby_train::Registry;
 
-/// Rows to predict, with what was stated about their file.
+/// A file of rows to predict, with the format options that the user gave for it.
 pub(crate) struct Input {
     pub(crate) source: Source,
     pub(crate) stated: Stated,
@@ -81,20 +81,20 @@ impl Input {
     }
 }
 
-/// Answers, row after row.
+/// Predictions in row order.
 pub(crate) struct Answers {
     facts: Facts,
     /// Probabilities of all classes, or one value, for each row.
     numbers: Vec<f32>,
-    /// Columns of the file that stand beside the answers.
+    /// Input columns that are copied to the output.
     kept: Vec<(String, Vec<String>)>,
 }
 
-/// The answers of the best model for the rows of `data`, with or without the target, beside the
-/// columns of `keep`. `warn` is told if the model has to be made again.
+/// Predicts the rows of `data`, which need not have a target, and copies the columns in `keep` to
+/// the output. Calls `warn` if the model must be retrained.
 ///
 /// # Errors
-/// No result yet, wrong rows, a family that cannot predict, a model that is lost.
+/// There is no result yet, the rows are invalid, the family cannot predict, or the model is lost.
 pub(crate) fn predict(
     recorded: &Recorded,
     registry: &Registry,
@@ -154,10 +154,10 @@ pub(crate) fn predict(
     }
 }
 
-/// The rows of `data` as the best model sees them, as a file of a partition.
+/// The rows of `data`, preprocessed for the best model, as a partition file.
 ///
 /// # Errors
-/// Wrong rows.
+/// The rows are invalid.
 pub(crate) fn rows_for(
     recorded: &Recorded,
     registry: &Registry,
@@ -207,7 +207,7 @@ impl Answers {
         writer.finish()
     }
 
-    /// The first row, from 0, to which the model says something that is no finite number.
+    /// The zero-based index of the first row with a non-finite prediction.
     fn unanswered(&self) -> Option<usize> {
         let problem = &self.facts.problem;
         let said = |number: &f32| match problem.task {
@@ -218,13 +218,13 @@ impl Answers {
         Some(at / problem.outputs().max(1))
     }
 
-    /// How many rows were answered.
+    /// The number of predicted rows.
     pub(crate) fn rows(&self) -> usize {
         self.numbers.len() / self.facts.problem.outputs().max(1)
     }
 }
 
-/// The name of the largest number of a row.
+/// The name of the row's input with the largest magnitude.
 fn furthest(rows: &Partition, problem: &Problem, row: usize) -> String {
     let names = &problem.inputs.numbers;
     let numbers = &rows.numbers[rows.start(row) * names.len()..][..rows.steps * names.len()];
@@ -232,7 +232,7 @@ fn furthest(rows: &Partition, problem: &Problem, row: usize) -> String {
     largest.map_or_else(|| "content".to_owned(), |at| names[at % names.len()].clone())
 }
 
-/// The class of the highest probability, the first of equals, as validation counts it.
+/// The most probable class. Ties go to the first, as in validation.
 fn likeliest(row: &[f32]) -> usize {
     let mut best = 0;
     for (class, probability) in row.iter().enumerate() {

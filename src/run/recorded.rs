@@ -1,4 +1,4 @@
-//! A run as its journal tells it, for commands that only read.
+//! A study replayed from its journal, for read-only commands.
 
 use crate::api::responses::BestTrial;
 use crate::cluster::{Distant, RemoteStudy};
@@ -28,12 +28,12 @@ use wallaby_programs::project::sources::Sources;
 use wallaby_train::Registry;
 use wallaby_util::private;
 
-/// What the manifest keeps about the data, opaque to core.
+/// Metadata about the data and code. The manifest stores it as JSON that is opaque to core.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Facts {
-    /// What the data asks of a model.
+    /// The task, and the model's inputs and outputs.
     pub(crate) problem: Problem,
-    /// What becomes of a row of a file on its way to a model.
+    /// The fitted preprocessing.
     pub(crate) transform: Transform,
     /// Written only by format 2.
     #[serde(default, skip_serializing_if = "InlineCode::is_empty")]
@@ -47,8 +47,8 @@ pub(crate) struct Facts {
     /// The columns of a raw table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) table: Option<Schema>,
-    /// The budget that a class or worker started with. Older studies lack it, and their code is told
-    /// only what it was told then.
+    /// The epoch budget that a class or worker started with. Older studies lack it, and their code
+    /// receives only what it received then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) epochs: Option<u32>,
 }
@@ -73,7 +73,7 @@ impl Facts {
         self.table.as_ref().map_or(self.transform.inputs_len(), columns)
     }
 
-    /// What a class or worker is told about the data, besides or instead of what `problem` says.
+    /// The dataset description for a class or worker. It extends or overrides `problem`.
     pub(crate) fn dataset(&self, manifest: &Manifest) -> Option<Json> {
         let rows: u64 = manifest.partitions.iter().map(|blob| blob.rows).sum();
         let mut all = json!({
@@ -97,8 +97,8 @@ impl Facts {
         Some(all)
     }
 
-    /// The names of the metrics that its models are validated by; those of a program are the ones that the
-    /// study asks for, and what else it has reported.
+    /// The names of the validation metrics. For a program: the objectives, plus everything else
+    /// that it reported.
     pub(crate) fn metrics<'a>(&self, study: &'a Study) -> Vec<&'a str> {
         if !study.creation.spec.workload().is_user_code() {
             return self.problem.metrics();
@@ -110,24 +110,24 @@ impl Facts {
         names.filter(|name| *name != "train_loss").collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// As the manifest keeps them.
+    /// The form stored in the manifest.
     pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("texts and finite numbers are JSON")
     }
 }
 
-/// A run that was read.
+/// A study loaded from its journal.
 pub(crate) struct Recorded {
     pub(crate) folder: RunFolder,
     pub(crate) entries: Vec<Entry>,
     pub(crate) study: Study,
     pub(crate) recovery: Recovery,
-    /// The number of the process that runs it, if one does.
+    /// The pid of the process that runs it, if any.
     pub(crate) in_use: Option<String>,
-    /// The right to the folder: nobody else uses it as long as this is used. `None` for
-    /// a copy, and where the caller holds it.
+    /// Keeps other processes out of the folder while this value lives. `None` for a copy, or if the
+    /// caller holds the lock.
     pub(crate) lock: Option<Lock>,
-    /// Where the rest is, if this is a study of a cluster; `folder` then is one for the moment.
+    /// Set for a cluster study, whose `folder` is then temporary.
     distant: Option<Distant>,
 }
 
@@ -137,8 +137,8 @@ pub(crate) struct BlobGuard {
     _distant: Option<Distant>,
 }
 
-/// How often a journal that is being written is copied before it is left alone: a copy that a
-/// commit overtook is found damaged, and the next one is most likely whole.
+/// Attempts to copy a live journal. A copy that races with a commit is corrupt, but the next one is
+/// usually intact.
 const COPIES_MAX: usize = 5;
 
 /// A process that starts a run holds its lock before the journal is readable.
@@ -150,7 +150,7 @@ impl Recorded {
     /// a copy of the journal, because opening a journal writes to it.
     ///
     /// # Errors
-    /// No run, a run in use, a damaged or newer journal.
+    /// There is no run, it is in use, or its journal is corrupt or too new.
     pub(crate) fn read(folder: RunFolder) -> Result<Self, Error> {
         folder.require()?;
         let lock = match folder.lock() {
@@ -164,10 +164,10 @@ impl Recorded {
         Ok(Self { lock: Some(lock), ..recorded })
     }
 
-    /// As [`Recorded::read`], for those who go on holding the lock.
+    /// Like [`Recorded::read`], for a caller that holds the lock.
     ///
     /// # Errors
-    /// A damaged or newer journal.
+    /// The journal is corrupt or too new.
     pub(crate) fn read_locked(folder: RunFolder, lock: &Lock) -> Result<Self, Error> {
         let journal = folder.journal();
         let read =
@@ -181,11 +181,11 @@ impl Recorded {
         }
     }
 
-    /// As [`Recorded::read`], but reads a copy of the journal, also while the run is in use: the run as it
-    /// was a moment ago. Leaves no trace, and keeps nobody from the run for longer than the copy takes.
+    /// Like [`Recorded::read`], but reads a copy of the journal, so it works while the run is in
+    /// use. Changes nothing, and blocks other processes only during the copy.
     ///
     /// # Errors
-    /// As [`Recorded::read`]; a run in use only if there is no reading it.
+    /// As [`Recorded::read`]. A run in use is an error only if no copy can be read.
     pub(crate) fn look(folder: RunFolder) -> Result<Self, Error> {
         let deadline = Instant::now() + START_WAIT;
         loop {
@@ -203,7 +203,7 @@ impl Recorded {
         let mut recorded = match folder.lock_to_read() {
             Ok(lock) => match Self::from_copy(&folder) {
                 Ok(recorded) => recorded,
-                // What is wrong with the journal itself, and not with its copy.
+                // Report the error of the journal itself, not of its copy.
                 Err(_) => {
                     drop(lock);
                     return Self::read(folder);
@@ -218,7 +218,7 @@ impl Recorded {
             }
             Err(error) => return Err(error.into()),
         };
-        // That a copy was not closed in order is no news.
+        // A copy is never closed cleanly, so that is not reported.
         recorded.recovery.torn = None;
         Ok(recorded)
     }
@@ -249,10 +249,11 @@ impl Recorded {
         Ok(Self { folder, entries, study, recovery, in_use: None, lock: None, distant: None })
     }
 
-    /// A study of a cluster, as if its run folder lay here.
+    /// Wraps a cluster study as if it had a local run folder.
     ///
     /// # Errors
-    /// No answer, no such study, no room for what is needed for a moment.
+    /// The cluster does not respond, the study does not exist, or there is no space for temporary
+    /// files.
     pub(crate) fn of_cluster(remote: RemoteStudy) -> Result<Self, Error> {
         let (entries, study, distant) = Distant::new(remote)?;
         let folder = RunFolder::at(&distant.folder());
@@ -261,10 +262,10 @@ impl Recorded {
         Ok(Self { folder, entries, study, recovery, in_use: None, lock: None, distant })
     }
 
-    /// Takes in what has happened since. Of the entries only the first and the last one are kept.
+    /// Applies a new entry. Only the first and last entries are retained.
     ///
     /// # Errors
-    /// An entry that cannot follow those before it.
+    /// The entry contradicts the earlier ones.
     pub(crate) fn apply(&mut self, entry: Entry) -> Result<(), Error> {
         let contradiction = |why: Contradiction| Error::Contradiction {
             path: self.folder.journal(),
@@ -278,14 +279,14 @@ impl Recorded {
         Ok(())
     }
 
-    /// Lets go of all entries but the first and the last one.
+    /// Drops all entries but the first and the last.
     pub(crate) fn forget_entries(&mut self) {
         let last = self.entries.len().saturating_sub(1);
         self.entries.drain(1.min(last)..last);
         self.entries.shrink_to(2);
     }
 
-    /// What the user calls it: the run folder, or the name of a study of a cluster.
+    /// The name shown to users: the run folder's path, or a cluster study's name.
     pub(crate) fn title(&self) -> String {
         match &self.distant {
             Some(distant) => distant.info.name.clone(),
@@ -293,7 +294,7 @@ impl Recorded {
         }
     }
 
-    /// What people say of it.
+    /// The user's tags and notes.
     pub(crate) fn label(&self) -> Label {
         match &self.distant {
             Some(distant) => distant.info.label.clone(),
@@ -336,33 +337,35 @@ impl Recorded {
         BlobGuard { _lock: self.lock.take(), _distant: self.distant.take() }
     }
 
-    /// The best trial for scripts; a study of a cluster has its weights nowhere yet.
+    /// The best trial in machine-readable form. A cluster study has no local weights file.
     pub(crate) fn best_trial(&self, weights: Option<Digest>) -> Option<BestTrial> {
         let best = best_trial(&self.folder, &self.study, weights)?;
         Some(BestTrial { weights: best.weights.filter(|_| self.distant.is_none()), ..best })
     }
 
-    /// Brings the state of the best trial here, if it is elsewhere.
+    /// Downloads a cluster study's best checkpoints and code.
     ///
     /// # Errors
-    /// No answer. That it is on no node is none: it can be made again.
+    /// The cluster does not respond. A checkpoint that no node has is not an error: it can be
+    /// retrained.
     pub(crate) fn bring_best(&self) -> Result<(), Error> {
         let best = self.study.ensemble().into_iter().map(|(_, best)| best.state);
         self.bring(best.chain(self.study.creation.manifest.code.map(|it| it.digest)))
     }
 
-    /// Brings the data here, if it is elsewhere.
+    /// Downloads a cluster study's data.
     ///
     /// # Errors
-    /// No answer. That it is on no node is none: it can be read from its source.
+    /// The cluster does not respond. Data that no node has is not an error: it can be read from its
+    /// source.
     pub(crate) fn bring_data(&self) -> Result<(), Error> {
         self.bring(self.study.creation.manifest.blobs().map(|blob| blob.digest))
     }
 
-    /// Brings blobs here, if they are elsewhere.
+    /// Downloads blobs of a cluster study. Does nothing for a local run.
     ///
     /// # Errors
-    /// No answer. That they are on no node is none.
+    /// The cluster does not respond. A blob that no node has is not an error.
     pub(crate) fn bring(&self, digests: impl Iterator<Item = Digest>) -> Result<(), Error> {
         match &self.distant {
             Some(distant) => distant.bring(digests, &self.folder.blobs()),
@@ -375,7 +378,7 @@ impl Recorded {
         study_file(&self.study, registry)
     }
 
-    /// What is known of the data.
+    /// The metadata stored in the manifest.
     pub(crate) fn facts(&self) -> Result<Facts, Error> {
         facts(&self.folder, &self.study)
     }
@@ -390,7 +393,7 @@ pub(crate) fn migrate(folder: &RunFolder, _lock: &Lock) -> Result<(), Error> {
     Ok(())
 }
 
-/// Folds a journal.
+/// Replays a journal, and checks that it matches `run.json`.
 pub(crate) fn replay(folder: &RunFolder, entries: &[Entry]) -> Result<Study, Error> {
     if entries.is_empty() {
         let why = " yet: nothing is recorded, the same run or resume continues it".to_owned();
@@ -408,7 +411,7 @@ pub(crate) fn replay(folder: &RunFolder, entries: &[Entry]) -> Result<Study, Err
     Ok(study)
 }
 
-/// The study file in a journal.
+/// Parses the study file stored in the journal.
 pub(crate) fn study_file(study: &Study, registry: &Registry) -> Result<StudyFile, Error> {
     let families = registry.declared();
     let file = StudyFile::parse(&study.creation.document, "study.json", &[], &families);
@@ -420,7 +423,7 @@ pub(crate) fn study_file(study: &Study, registry: &Registry) -> Result<StudyFile
     Ok(file)
 }
 
-/// The facts in a manifest.
+/// Decodes the manifest's metadata. An error names the run's journal.
 pub(crate) fn facts(folder: &RunFolder, study: &Study) -> Result<Facts, Error> {
     serde_json::from_str(&study.creation.manifest.problem).map_err(|error| Error::Contradiction {
         path: folder.journal(),
@@ -429,13 +432,13 @@ pub(crate) fn facts(folder: &RunFolder, study: &Study) -> Result<Facts, Error> {
     })
 }
 
-/// The facts in the manifest of a study that was checked, or comes from elsewhere.
+/// Decodes the manifest's metadata for a study that is already validated, or has no run folder.
 pub(crate) fn facts_of(creation: &Creation) -> Result<Facts, Error> {
     serde_json::from_str(&creation.manifest.problem)
         .map_err(|error| Error::Unexpected(format!("the description of the data: {error}")))
 }
 
-/// A journal that was not closed in order is no error, and no secret.
+/// Tells the user if a torn journal was repaired. That is not an error.
 pub(crate) fn report_recovery(recovery: &Recovery) {
     if let Some(torn) = &recovery.torn {
         report(&format!(

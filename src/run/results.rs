@@ -1,4 +1,4 @@
-//! What a run leaves in its folder: the best model, and its description.
+//! Writes a run's results to its folder: the best model and its description.
 
 use crate::api::responses::{BestTrial, Selection};
 use crate::error::Error;
@@ -19,18 +19,18 @@ use wallaby_programs::project::archive;
 use wallaby_programs::{FOLDER, hyperparameters};
 use wallaby_train::{described_with, exported, kept_files};
 
-/// What the best model's file may be called: its end tells the form.
+/// The possible names of the best model's file, one per format.
 pub(crate) const MODELS: [&str; 4] =
     ["best/model.safetensors", "best/model.json", "best/model.state", "best/model.tar"];
 const CONFIG: &str = "best/config.json";
 /// The folder of the best model.
 pub(crate) const BEST: &str = "best";
-/// What the program of the best trial has kept.
+/// The files that the best trial's program saved.
 pub(crate) const FILES: &str = "best/files";
-/// The files that it ended with.
+/// The files in its final checkpoint.
 pub(crate) const FINAL: &str = "best/final";
 
-/// The code that a study of a cluster has brought along.
+/// The unpacked code snapshot.
 pub(crate) const CODE: &str = "best/code";
 
 /// Whether a study's checkpoints are files of a class or worker, which are exported as they are.
@@ -38,7 +38,7 @@ pub(crate) fn is_opaque(study: &Study) -> bool {
     study.creation.spec.workload().uses_workers()
 }
 
-/// Writes `best/` from the state of the best epoch, which was verified.
+/// Writes `best/` from the best epoch's checkpoint, which has been verified.
 pub(crate) fn write_best(
     folder: &RunFolder,
     study: &Study,
@@ -59,7 +59,7 @@ pub(crate) fn write_best(
         (name, Digest::of(&model.bytes), kept_files(&state))
     };
     for other in MODELS.iter().filter(|other| **other != name) {
-        // The best model was of another family before.
+        // An earlier best model may have been of another family.
         let _ = std::fs::remove_file(folder.join(other));
     }
     let last = final_state(study).map(|state| blobs.get(&state));
@@ -101,7 +101,7 @@ pub(crate) fn irreplaceable(study: &Study) -> impl Iterator<Item = Digest> {
     study.top_states().chain(final_state(study)).chain(code).collect::<BTreeSet<_>>().into_iter()
 }
 
-/// The best trial for scripts.
+/// The best trial in machine-readable form.
 pub(crate) fn best_trial(
     folder: &RunFolder,
     study: &Study,
@@ -120,7 +120,7 @@ pub(crate) fn best_trial(
         metrics: best_result(trial).map(|result| result.metrics.clone()),
         test: kept_test(folder),
         family: family_of(&trial.config).map(str::to_owned),
-        // Whoever passes it on wants what a program was given.
+        // Only what the program received, so that it can be passed on as it is.
         config: hyperparameters(&trial.config),
         attributes: attributes(trial).map(|(name, value)| (name.clone(), value)).collect(),
         selection: selection(study, Some(folder)),
@@ -148,7 +148,7 @@ pub(crate) fn selection(study: &Study, folder: Option<&RunFolder>) -> Option<Sel
     }
     let folds = facts_of(creation).ok().and_then(|facts| facts.problem.folds);
     let rows = folds.as_ref().map_or(creation.manifest.validation.rows, |it| it.rows() as u64);
-    // Agresti and Coull's, which does not vanish when every row is right.
+    // The Agresti-Coull standard error, which stays positive at 100% accuracy.
     let of_accuracy = (creation.spec.objective.metric == "accuracy").then(|| {
         let share = (best.value * rows as f64 + 2.0) / (rows as f64 + 4.0);
         (share * (1.0 - share) / (rows as f64 + 4.0)).sqrt()
@@ -158,7 +158,7 @@ pub(crate) fn selection(study: &Study, folder: Option<&RunFolder>) -> Option<Sel
     Some(Selection { candidates, rows, folds, standard_error })
 }
 
-/// The best trial, with all that another program needs to use its weights.
+/// The content of `best/config.json`: the best trial, with everything needed to use its weights.
 fn for_use_elsewhere(
     folder: &RunFolder,
     study: &Study,
@@ -171,7 +171,7 @@ fn for_use_elsewhere(
     best["problem"] = json!(facts.problem);
     best["transform"] = json!(facts.transform);
     if let (Some(class), Some(folder)) = (config.get("class"), config.get(FOLDER)) {
-        // Beside this file, if it came from elsewhere.
+        // A snapshot is unpacked next to this file.
         let folder = if facts.code.is_empty() && study.creation.manifest.code.is_none() {
             json::value(folder)
         } else {
@@ -194,7 +194,7 @@ pub(crate) fn weights_digest(folder: &RunFolder) -> Option<Digest> {
     Some(Digest(*blake3::Hasher::new().update_reader(file).ok()?.finalize().as_bytes()))
 }
 
-/// The result of a trial's best epoch; the last one of a trial that never keeps within the limits.
+/// The result of a trial's best epoch, or of its last if no epoch satisfies the limits.
 pub(crate) fn best_result(trial: &Trial) -> Option<&EpochResult> {
     trial.best_result().or(trial.results.last())
 }

@@ -44,14 +44,15 @@ pub(crate) fn adopt(prepared: &mut Prepared, entries: &[Entry], current: Option<
     true
 }
 
-/// Files that have appeared since, such as the program's own output, make no difference in place.
+/// For code that runs in place, files added since, such as the program's output, are ignored.
 fn has_same_code(stored: &Creation, new: &Creation) -> bool {
     let Some(folder) = code::folder_of(&new.spec.models) else { return true };
     let is_unchanged = facts_of(stored).is_ok_and(|facts| code::changed(&facts, folder).is_empty());
     is_unchanged && stored.manifest.code.is_none_or(|it| Some(it) == new.manifest.code)
 }
 
-/// Whether the data gives the stored partitions, if need be with the defaults that it had then.
+/// Whether the data yields the stored partitions, retrying with the study's original defaults if
+/// needed.
 pub(crate) fn match_data(prepared: &mut Prepared, stored: &Creation) -> bool {
     // The same partitions can come from data in other units, or with other labels.
     let matches = |it: &Prepared| {

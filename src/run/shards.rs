@@ -1,4 +1,5 @@
-//! The shards of a study with `data.format = "files"`: which they are, and what each is for.
+//! Finds the shards of a study with `data.format = "files"`, and assigns them to training,
+//! validation and test.
 
 use crate::error::Error;
 use crate::format::text::listed;
@@ -34,7 +35,7 @@ impl Match {
 /// The sizes of a pattern's files by name, and the brace alternatives that match.
 pub(crate) type Matches = (BTreeMap<String, u64>, BTreeSet<u32>);
 
-/// A shard whose content is known.
+/// A shard with its content hash.
 pub(crate) struct Hashed {
     pub(crate) found: Match,
     pub(crate) digest: Digest,
@@ -55,7 +56,7 @@ pub(crate) fn wrong(file: &StudyFile, key: &'static str, problem: String) -> Err
     blamed(file, DataError::Key { key, problem })
 }
 
-/// Lists each pattern with `list`, and decides what each file is for.
+/// Lists each pattern with `list`, and assigns each file to a split.
 pub(crate) fn arrange(
     file: &StudyFile,
     remarks: &mut Vec<String>,
@@ -118,7 +119,7 @@ pub(crate) fn arrange(
     Ok(arranged)
 }
 
-/// A hole in shards that are numbered consecutively otherwise.
+/// A warning if otherwise consecutive shard numbers have a gap.
 fn gap<'a>(shards: impl Iterator<Item = &'a Match>) -> Option<String> {
     let mut series: BTreeMap<(&str, usize, &str), BTreeSet<u64>> = BTreeMap::new();
     for Match { name, .. } in shards {
@@ -157,7 +158,7 @@ impl LocalShards {
         Ok(matches)
     }
 
-    /// Of a match that was listed here.
+    /// Hashes a file that [`LocalShards::list`] has listed.
     pub(crate) fn hash(&self, file: &StudyFile, found: &Match) -> Result<Hashed, Error> {
         let opened = self.0[&found.pattern].shards[&found.name].open(None);
         let (path, digest) =
@@ -201,7 +202,7 @@ impl StudyShards {
         Self { shards, in_place, replicas, remarks }
     }
 
-    /// The files that are on this machine, and what the journal has of all.
+    /// The local files, and the manifest of all shards.
     pub(crate) fn manifest(&self) -> (Vec<PartFile>, Manifest) {
         let part = |it: &Hashed| {
             Some(PartFile {
@@ -228,7 +229,7 @@ impl StudyShards {
     }
 }
 
-/// How many shards of which size there are, if the data is users' own files.
+/// Shard counts and sizes per split, if the data is the user's own files.
 pub(crate) fn summary(manifest: &Manifest) -> Option<String> {
     let shards = manifest.shards.as_ref().filter(|_| manifest.validation.rows == 0)?;
     let told = |kind: &str, shards: Vec<&record::Shard>| {

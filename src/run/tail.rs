@@ -120,7 +120,8 @@ impl Segment {
         })
     }
 
-    /// Adds what follows `entries`, whose first index is `from`.
+    /// Appends the records that follow `entries`, whose first index is `from`. `None` on a gap or a
+    /// read error.
     fn drain(&mut self, from: u64, entries: &mut Vec<Entry>) -> Option<()> {
         if self.next > from + entries.len() as u64 {
             return None;

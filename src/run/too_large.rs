@@ -1,5 +1,5 @@
-//! Looks for trials whose models no node could hold, before any of them is proposed: what samplers
-//! propose follows from the study and its seed alone.
+//! Checks in advance for trials whose models fit in no node's memory. This is possible because
+//! proposals depend only on the study and its seed.
 
 use crate::run::launch::{Data, Understood};
 use wallaby_core::ids::TrialId;
@@ -8,10 +8,10 @@ use wallaby_core::search::{Ask, History, sampler};
 use wallaby_core::spec::SamplerKind;
 use wallaby_train::{DeviceKind, Registry};
 
-/// So many trials are looked at.
+/// How many proposals are checked.
 const TRIALS: u32 = 1000;
 
-/// The first trial that does not fit a node of so many bytes of memory, in words.
+/// An error message for the first trial that does not fit in `memory` bytes.
 pub(crate) fn too_large(
     study: &Understood,
     memory: u64,
@@ -19,7 +19,7 @@ pub(crate) fn too_large(
     registry: &Registry,
 ) -> Option<String> {
     let (spec, shares) = (&study.spec, Shares::of(memory));
-    // What a sampler learns cannot be foreseen; it begins with random configurations.
+    // An adaptive sampler's proposals cannot be predicted, but it starts with random ones.
     let kind = spec.search.sampler;
     let sampler = sampler(if kind.learns() { SamplerKind::Random } else { kind });
     let Data::Preprocessed(plan) = &study.data else { return None };
@@ -31,7 +31,7 @@ pub(crate) fn too_large(
         let ask = Ask { space, models, history, seed: spec.seed, trial, planned: trials };
         let point = sampler.propose(&ask)?;
         let config = models.complete(point.clone());
-        // What makes no model fails by itself, and says why.
+        // An invalid configuration reports its own error when it runs.
         let (family, config) = registry.of(&config).ok()?;
         let needed = family.memory(&config, &plan.problem, device, rows).ok()?;
         let error = (needed > shares.units).then_some(TooLarge { needed, shares })?;

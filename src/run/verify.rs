@@ -1,6 +1,5 @@
-//! Does a trial again from its journaled visits and compares every state and every metric, bit
-//! by bit. Uses the trainers' own computation, without their actors, and writes nothing but
-//! partitions that were damaged.
+//! Retrains a trial from its journaled units, and compares every checkpoint and metric bit for bit.
+//! Uses the trainers' computation without their actors. Writes only to repair corrupt partitions.
 
 use crate::error::Error;
 use crate::format::text::class_name;
@@ -19,21 +18,21 @@ use wallaby_core::trial::Trial;
 use wallaby_core::unit::{Failure, Output, Step, Unit};
 use wallaby_train::{Devices, Registry, canary};
 
-/// What came of doing a trial again.
+/// The result of verifying a trial.
 pub(crate) enum Verdict {
-    /// Every bit is the same; so many units were done.
+    /// All units, of which there are this many, are bit-identical.
     Equal(usize),
-    /// The first difference, in words.
+    /// A description of the first difference.
     Different(String),
-    /// So many units are equal; the next was computed in another numerics class, and differs here.
+    /// This many units are identical. The next ran in another numerics class, and differs here.
     OtherClass(usize, Unit, Digest),
 }
 
-/// How far doing a trial again has come.
+/// How far retraining a trial got.
 enum Retraced {
-    /// To its end; so many units were done.
+    /// To the trial's end, after this many units.
     Whole(usize),
-    /// To the state that was looked for.
+    /// To the requested checkpoint.
     Found,
     /// To the first difference, after `equal` units, in a unit that was computed in `class`.
     Different { what: String, equal: usize, unit: Unit, class: Option<Digest> },
@@ -50,7 +49,7 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
-    /// Of a journal that folds to `study`.
+    /// `study` is the result of replaying `entries`.
     pub(crate) fn new(entries: Vec<Entry>, study: Study, execution: &Execution) -> Self {
         let workbench = execution.workbench();
         let devices = execution.devices.clone();
@@ -58,7 +57,7 @@ impl Verifier {
         Self { entries, study, workbench, devices, host, _blob_guard: None }
     }
 
-    /// Of a run that was read.
+    /// A verifier for a loaded study. Downloads a cluster study's data.
     pub(crate) fn of_run(mut recorded: Recorded, registry: &Registry) -> Result<Self, Error> {
         recorded.bring_data()?;
         let file = recorded.study_file(registry)?;
@@ -70,12 +69,10 @@ impl Verifier {
         Ok(Self { _blob_guard: Some(guard), ..verifier })
     }
 
-    /// The trials of the run.
     pub(crate) fn trials(&self) -> Vec<TrialId> {
         self.study.trials.iter().map(|trial| trial.id).collect()
     }
 
-    /// The study that is verified.
     pub(crate) fn study(&self) -> &Study {
         &self.study
     }
@@ -85,12 +82,12 @@ impl Verifier {
         canary(self.devices.first()).map_err(|error| Error::Unexpected(error.to_string()))
     }
 
-    /// Makes all decisions of the study again; how many there were, or the first that is another one.
+    /// Replays all of the study's decisions. Returns their number, or the first that differs.
     pub(crate) fn check_decisions(&self) -> Result<usize, String> {
         check_decisions(&self.entries).map_err(|deviation| deviation.to_string())
     }
 
-    /// Does a trial again on this machine, whose numerics class is `own`.
+    /// Retrains a trial on this machine, whose numerics class is `own`, and compares the results.
     pub(crate) fn verify(&self, id: TrialId, own: Digest) -> Result<Verdict, Error> {
         Ok(match self.retrace(id, None, &self.scratch()?.1)? {
             Retraced::Whole(units) => Verdict::Equal(units),
@@ -102,7 +99,7 @@ impl Verifier {
         })
     }
 
-    /// A store for the checkpoints on the way, on the run's disk if that is writable.
+    /// A store for intermediate checkpoints, on the run's disk if that is writable.
     fn scratch(&self) -> Result<(TempDir, Arc<BlobStore>), Error> {
         let folder = self.workbench.blobs.scratch().or_else(|_| TempDir::new());
         let folder = folder.map_err(|source| Error::file(&std::env::temp_dir(), source))?;
@@ -110,8 +107,8 @@ impl Verifier {
         Ok((folder, Arc::new(store)))
     }
 
-    /// Does a trial again until it has this state, and stores that; the inner error says why it does not
-    /// get there.
+    /// Retrains a trial until it reaches the checkpoint `wanted`, and stores that. The inner error
+    /// explains why it was not reached.
     pub(crate) fn restore(&self, id: TrialId, wanted: Digest) -> Result<Result<(), String>, Error> {
         let (_folder, states) = self.scratch()?;
         Ok(match self.retrace(id, Some(wanted), &states) {
@@ -131,7 +128,7 @@ impl Verifier {
             }
             Ok(Retraced::Different { what, .. }) => Err(what),
             Ok(Retraced::Whole(_)) => Err(format!("{id} never had state {wanted}")),
-            // With its data the way back to the state is lost.
+            // Without its data the checkpoint cannot be rebuilt.
             Err(Error::NotRedone { failure: failure @ Failure::DataUnusable(_), unit }) => {
                 Err(format!("{unit}: {failure}"))
             }
@@ -189,7 +186,7 @@ impl Verifier {
         Ok(Retraced::Whole(units))
     }
 
-    /// Does one unit again; says what differs.
+    /// Reruns one unit, and describes the first difference, if any.
     fn redo(
         &self,
         study: &Study,
@@ -247,7 +244,7 @@ impl Verifier {
     }
 }
 
-/// Whether a failure says that the bits are others; the rest is the machine's.
+/// Whether a failure counts as a different result, as opposed to a fault of this machine.
 fn is_verdict(failure: &Failure) -> bool {
     matches!(
         failure,

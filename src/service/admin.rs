@@ -61,7 +61,7 @@ pub(crate) fn new_token() -> Result<String, Error> {
 }
 
 impl Service {
-    /// Of one cluster study, or of all.
+    /// The status of one cluster study, or of all.
     pub(crate) fn status(&self, study: Option<&str>) -> Result<Vec<StudyInfo>, Error> {
         let client = self.client(Operation::ShowLoad)?;
         Ok(match study {

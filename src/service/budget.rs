@@ -29,7 +29,7 @@ pub(super) fn extended_budget(
         Some(more) => format!("{}s", now.saturating_add(more)),
         None => text.clone(),
     };
-    // Without a limit so far, more counts from what the study has had.
+    // If there was no limit, `+N` counts from what the study has used.
     let study = &recorded.study;
     let trials = now.trials.unwrap_or(u32::try_from(study.trials_max()).unwrap_or(u32::MAX));
     let wall_clock = now.wall_clock_seconds.unwrap_or(study.active_millis.div_ceil(1000));
@@ -137,7 +137,7 @@ fn check_migrated(recorded: &Recorded, budget: &Budget, warn: impl Fn(&str)) -> 
     Ok(())
 }
 
-/// The study file of a run with changes; mistakes are told as those of the command line.
+/// Reparses a run's study file with overrides. Errors name the corresponding command-line flags.
 pub(super) fn reread(
     recorded: &Recorded,
     overrides: &[String],
@@ -155,7 +155,7 @@ pub(super) fn reread(
     })
 }
 
-/// Refuses a budget with which a study that is over has nothing left to do.
+/// Rejects a budget that leaves an ended study nothing to do.
 pub(super) fn expect_more(
     recorded: &Recorded,
     budget: &Budget,
@@ -215,7 +215,7 @@ fn reached(study: &Study, budget: &Budget) -> bool {
     best.zip(budget.target).is_some_and(|(best, target)| !direction.better(target, best))
 }
 
-/// Whether a study that is over has something left to do.
+/// Whether an ended study has work to do under `budget`.
 fn leaves_something(study: &Study, budget: &Budget) -> bool {
     let mut spec = study.creation.spec.clone();
     spec.budget = *budget;

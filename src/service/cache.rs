@@ -29,7 +29,7 @@ pub(super) struct Cache {
 /// Concurrent readers of a study wait for the one that loads it.
 type Slot = Arc<Mutex<Option<Snapshot>>>;
 
-/// A study folded from its records. Of those, only the first and the last are kept.
+/// A study replayed from its records, of which only the first and the last are kept.
 pub(super) struct Snapshot {
     pub(super) recorded: Recorded,
     pub(super) past: Past,

@@ -21,7 +21,7 @@ use wallaby_core::study::{Phase, Study};
 /// A change after which the study has work to do.
 pub(crate) struct Accepted {
     pub(crate) ack: Ack,
-    /// A local study that no process runs: the caller has to.
+    /// Set for a local study that no process runs: the caller must run it.
     pub(crate) runnable: Option<Runnable>,
 }
 

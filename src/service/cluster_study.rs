@@ -153,7 +153,7 @@ impl StudyHandle for ClusterStudy {
 
     fn send(&self, event: Event) -> Result<Delivery, Error> {
         let Self { client, name } = self;
-        // An earlier node would accept the budget and ignore its lag.
+        // A node of an older release would accept the budget but ignore its lag.
         if matches!(event.bare(), Event::BudgetWanted(budget) if budget.lag.is_some()) {
             require_protocol(client, "--lag", 3)?;
         }

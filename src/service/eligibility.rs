@@ -1,4 +1,4 @@
-//! Tells the submitter of a study which nodes of a cluster will not run it, and why.
+//! Warns the submitter of a study about nodes that will not run it, and says why.
 
 use crate::error::Error;
 use crate::study_file::StudyFile;
@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role, StudyInfo, StudyPhase};
 use wallaby_train::DeviceKind;
 
-/// The device that the nodes of a study of built-in models must have, if any. Refuses one that no node
-/// has.
+/// The device that a study of built-in models requires of its nodes, if any. Fails if no node has
+/// it.
 pub(super) fn check_nodes(
     file: &StudyFile,
     nodes: &[NodeInfo],
@@ -58,7 +58,7 @@ pub(super) fn check_nodes(
     Ok(device)
 }
 
-/// The workers outside the class that the leader will choose, if there are any.
+/// The names of the workers outside the numerics class that the leader will choose, if any.
 fn outside_largest_class(workers: &[&NodeInfo], nodes: &[NodeInfo]) -> Option<String> {
     let mut slots: BTreeMap<&str, u32> = BTreeMap::new();
     workers.iter().for_each(|node| *slots.entry(&node.numerics).or_default() += node.slots);
@@ -74,7 +74,7 @@ pub(super) fn live_slots(nodes: &[NodeInfo]) -> u32 {
     nodes.iter().filter(|node| node.state == NodeState::Alive).map(|node| node.slots).sum()
 }
 
-/// What to tell the user if the lag of a running study leaves slots of these nodes idle.
+/// A warning if a running study's lag leaves slots of these nodes idle.
 pub(crate) fn idle_slots(study: &StudyInfo, nodes: &[NodeInfo]) -> Option<String> {
     let limit = study.lag_limit.filter(|_| study.phase == StudyPhase::Running);
     let left = study.trials_max.saturating_sub(study.trials_done);

@@ -30,12 +30,12 @@ pub(crate) struct Archive {
 /// What an export has produced.
 pub(crate) enum Exported {
     Tables(Vec<ExportedTable>),
-    /// Where the tracker has the study.
+    /// The tracker's location of the study.
     Tracker(String),
 }
 
 impl Service {
-    /// What `write` puts at a temporary path that ends in `name`.
+    /// Has `write` create a temporary file or folder called `name`, for a download.
     pub(crate) fn archive<T>(
         &self,
         name: &str,

@@ -1,5 +1,5 @@
-//! Makes a run folder of a study of a cluster, as `run` would have left it: everything that reads
-//! run folders works on it without the cluster.
+//! Downloads a cluster study into a run folder, as `run` would have left it, so that all commands
+//! for run folders work on it without the cluster.
 
 use crate::cluster::distant::bring;
 use crate::cluster::records::{OUTAGE_MAX, patiently};
@@ -25,33 +25,34 @@ use wallaby_journal::{Journal, read_journal};
 use wallaby_train::Registry;
 use wallaby_util::atomic_file::{self, Durability};
 
-/// Records in one commit.
+/// Records per journal commit.
 const BATCH: usize = 1000;
 
-/// What was fetched.
+/// A summary of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Fetched {
-    /// The records of the study.
+    /// The number of records.
     pub(crate) records: usize,
-    /// The bytes of data and model that came over the network.
+    /// The bytes of blobs that were downloaded.
     pub(crate) bytes: u64,
     /// Whether the study has ended; if not, there is more to fetch later.
     pub(crate) ended: bool,
 }
 
-/// How much of a study is fetched.
+/// What to fetch besides the records and the best model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Extent {
-    /// Also its partitions, unless they are shards in place. Without them, `verify` reads the data from its source.
+    /// Download the partitions, unless they are shards in place. Without them, `verify` reads the
+    /// data from its source.
     pub(crate) data: bool,
-    /// Also what this computer can make of it: its best model if no node has that, and the test of it.
+    /// Compute locally: retrain the best model if no node has it, and score it on the test set.
     pub(crate) computed: bool,
 }
 
-/// Fetches a study into a folder that is new, or of the same study.
+/// Fetches a study into a new folder, or into one that holds the same study.
 ///
 /// # Errors
-/// No answer, no such study, another study's folder, no room.
+/// No node responds, there is no such study, the folder holds another study, or the disk is full.
 pub(crate) async fn fetch(
     client: &Arc<Client>,
     name: &str,
@@ -90,12 +91,12 @@ pub(crate) async fn fetch(
     }
     let ended = matches!(study.phase, Phase::Ended(_));
     let records = remote.entries.len();
-    // What follows computes, and speaks to nobody.
+    // The rest is local computation, without network access.
     leave_results(folder, &lock, registry, extent, warn)?;
     Ok(Fetched { records, bytes: brought.bytes, ended })
 }
 
-/// Makes the folder this study's, and nobody else's meanwhile.
+/// Locks the folder, checks that it can hold this study, and writes its metadata.
 fn begin(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
     let creation = &remote.study.creation;
     let fingerprint = creation.fingerprint.to_string();
@@ -106,7 +107,7 @@ fn begin(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
     require_earlier(folder, &remote.entries)?;
     folder.write("study.json", creation.document.as_bytes())?;
     folder.set_about(&About::new(&creation.spec.name, creation.fingerprint))?;
-    // What somebody has written here stays.
+    // Keep tags and notes that were written locally.
     let Label { note, tags, trials, .. } = remote.info.label.clone();
     if folder.label() == Label::default() {
         folder.change_label(LabelChange {
@@ -119,8 +120,8 @@ fn begin(folder: &RunFolder, remote: &RemoteStudy) -> Result<Lock, Error> {
     Ok(lock)
 }
 
-/// Refuses a folder whose journal has other records than those that are to replace it: the same
-/// study, run elsewhere.
+/// Fails unless the folder's journal is a prefix of `entries`. Otherwise it holds another run of
+/// the same study.
 fn require_earlier(folder: &RunFolder, entries: &[Entry]) -> Result<(), Error> {
     if !folder.journal().exists() {
         return Ok(());
@@ -134,7 +135,7 @@ fn require_earlier(folder: &RunFolder, entries: &[Entry]) -> Result<(), Error> {
     Err(Error::Usage(format!("{}: {why}", folder.path().display())))
 }
 
-/// Aside, then renamed: a fetch that is interrupted leaves the journal that was there.
+/// Replaces the journal atomically, so that an interrupted fetch leaves the old one.
 async fn replace_journal(folder: &RunFolder, entries: &[Entry]) -> Result<(), Error> {
     let aside = folder.join("journal.redb.new");
     let refused = |source| FolderError::File { path: aside.clone(), source };

@@ -22,7 +22,8 @@ pub(super) enum Delivery {
     Applied,
     /// No process runs the study. The change takes effect when this is run.
     Idle(Runnable),
-    /// This process has locked the run without running it. The next resume applies the change.
+    /// The process with this pid has locked the run without running it. The next resume applies the
+    /// change.
     Blocked(String),
 }
 

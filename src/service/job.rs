@@ -118,7 +118,7 @@ impl Service {
         }
         let line = serde_json::to_string(job)?;
         let mut child = command.spawn()?;
-        // A child that stops reading early says why.
+        // If the child stops reading early, it reports the reason itself.
         let _ = child.stdin.take().map(|mut stdin| write!(stdin, "{line}\n{input}"));
         let mut reply = String::new();
         let _ = child.stdout.take().map(|out| BufReader::new(out).read_line(&mut reply));
@@ -210,7 +210,7 @@ fn reply(result: Result<Json, Failure>) {
     REPLIED.call_once(|| drop(writeln!(io::stdout(), "{}", json!(result))));
 }
 
-/// The whole life of the child process.
+/// The child process's entry point.
 pub(crate) fn serve(registry: &Registry) {
     let mut line = String::new();
     let job = io::stdin().read_line(&mut line).and_then(|_| Ok(serde_json::from_str(&line)?));

@@ -148,7 +148,7 @@ impl StudyHandle for LocalStudy {
         let folder = &self.0;
         folder.require()?;
         let missing_host = self.missing_host(&event);
-        // A host that is running the study takes the order itself.
+        // A host that is running the study picks up the request itself.
         if let Some(host) = &missing_host
             && folder.lock_to_read().is_ok()
         {

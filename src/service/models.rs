@@ -1,4 +1,4 @@
-//! Operations on models: the families and devices there are, and a study's weights, predictions and
+//! Operations on models: listing families and devices, and a study's weights, predictions and
 //! verification.
 
 use super::Service;

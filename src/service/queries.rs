@@ -87,7 +87,7 @@ impl Service {
         self.view(Operation::ShowStudy, study, |it| Ok(Description::of(&it.recorded)?.printed()))
     }
 
-    /// [`Service::show`] for people.
+    /// [`Service::show`] as text.
     pub(crate) fn summary(&self, study: &StudyRef) -> Result<String, Error> {
         self.view(Operation::ShowStudy, study, |it| Ok(Description::of(&it.recorded)?.text()))
     }

@@ -15,14 +15,15 @@ use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, ShardsAnswer, Shar
 use wallaby_core::ids::Digest;
 use wallaby_data::shards::{Arranged, is_s3};
 
-/// A node, and a pattern.
+/// A node's name and a pattern.
 type Asked = (String, String);
 
-/// Of each pattern and name: the nodes that can read it, and whether each holds it already.
+/// For each pattern and shard name: the nodes that can read it, and whether each already holds it.
 type Readers = BTreeMap<(String, String), Vec<(String, bool)>>;
 
 impl Service {
-    /// `is_known`: the study exists, so a shard that is out of reach will be noticed as a change.
+    /// If `is_known`, the study already exists, so an unreachable shard will be detected as a
+    /// change.
     pub(super) fn find_shards(
         &self,
         file: &StudyFile,
@@ -127,8 +128,9 @@ fn differs(name: &str, one: &str, other: &str) -> String {
     )
 }
 
-/// What each node is to register. A file: every node that has it. An object: a node that holds it
-/// already, or else one whose share of the partitions is in proportion to its slots.
+/// Decides which shards each node registers. A file goes to every node that has it. An S3 object
+/// goes to a node that already holds it, or else partitions are spread in proportion to the nodes'
+/// slots.
 fn assign(
     arranged: &Arranged<Match>,
     readers: &Readers,
@@ -160,7 +162,7 @@ fn assign(
     requests
 }
 
-/// All at once, until each node is done.
+/// Sends all requests concurrently, and waits until every node is done.
 fn ask(
     client: &Arc<Client>,
     requests: BTreeMap<Asked, Vec<String>>,

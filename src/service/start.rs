@@ -29,7 +29,8 @@ pub(crate) struct Placement<'a> {
 }
 
 impl Service {
-    /// Reads the study's data, or takes that of the cluster study `data_of`. `tell` counts rows.
+    /// Reads the study's data, or reuses that of the cluster study `data_of`. `tell` receives row
+    /// counts.
     pub(super) fn analyse(
         &self,
         mut file: StudyFile,

@@ -1,6 +1,5 @@
-//! Hands a study to a cluster: asks where its data is to go, brings there what is missing, creates
-//! the study, then waits until its data lies on as many nodes as it is to lie on: from then on the
-//! cluster answers for it. Doing it twice is as doing it once.
+//! Submits a study to a cluster: requests a placement plan, uploads the missing blobs, creates the
+//! study, and waits until its data is fully replicated. Idempotent.
 
 use crate::cluster::{Blob, Client, ClusterError};
 use crate::error::Error;
@@ -14,53 +13,43 @@ use wallaby_core::ids::Digest;
 use wallaby_core::record;
 use wallaby_util::backoff::Backoff;
 
-/// Uploads at the same time.
 const UPLOADS: usize = 4;
 
-/// How often a study is planned anew because data that was there has gone.
+/// Attempts to create a study, replanning each time in case uploaded data was lost.
 const CONFLICT_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_secs(1), Duration::from_secs(2)).with_max_retries(2);
 
-/// How long the nodes may take to make another copy of its data before it is looked whether some
-/// of it has gone with a node.
+/// How long replication may stall before checking whether data was lost with a node.
 const COPY_WAIT: Duration = Duration::from_secs(5);
 
-/// How long they may take before it is not waited for any more.
+/// How long replication may stall before giving up on it.
 const COPY_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Between two looks at how many copies are still to be made.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// The status of a study that cannot be created as things are.
+/// The HTTP status if the study cannot be created in the cluster's current state.
 const CONFLICT: u16 = 409;
 
-/// How far the data has come.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Upload {
-    /// Blobs that were sent.
+    /// Blobs sent so far.
     pub(crate) blobs: usize,
-    /// Blobs that are to be sent.
     pub(crate) blobs_max: usize,
-    /// Bytes that were sent.
+    /// Bytes sent so far.
     pub(crate) bytes: u64,
-    /// Bytes that are to be sent.
     pub(crate) bytes_max: u64,
 }
 
-/// What has become of a submission.
 pub(crate) struct Submitted {
-    /// The study.
     pub(crate) study: Created,
-    /// What was sent.
     pub(crate) upload: Upload,
-    /// Copies of its data that the nodes have not made although they had time to; `None` if nobody
-    /// leads that could tell.
+    /// Replicas still missing after the wait. `None` if there is no leader to report it.
     pub(crate) lacking: Option<u64>,
-    /// How many more nodes there would have to be for as many copies as are wanted.
+    /// How many more nodes the requested replication factor needs.
     pub(crate) nodes_lacking: u64,
 }
 
-/// A study that is to be handed over.
+/// A prepared study to submit.
 pub(crate) struct Submission {
     name: String,
     priority: Option<u32>,
@@ -69,9 +58,9 @@ pub(crate) struct Submission {
 }
 
 impl Submission {
-    /// A study whose data was read, under this name.
+    /// `name` defaults to the one in the study file.
     pub(crate) fn new(prepared: Prepared, name: Option<String>, priority: Option<u32>) -> Self {
-        // Data that the cluster has already is in no file here.
+        // Reused data has no local file.
         let parts: BTreeMap<_, _> = prepared.parts.iter().map(|part| (part.digest, part)).collect();
         let path = |digest: Digest| parts.get(&digest.0);
         let blob = |blob: &record::Blob| Blob {
@@ -81,16 +70,16 @@ impl Submission {
         };
         let name = name.unwrap_or_else(|| prepared.creation.spec.name.clone());
         let manifest = &prepared.creation.manifest;
-        // Shards that are in place need no room.
+        // Shards in place are not uploaded.
         let is_sent = |it: &&record::Blob| !manifest.is_in_place() || path(it.digest).is_some();
         let blobs = manifest.blobs().filter(is_sent).map(blob).collect();
         Self { name, priority, prepared, blobs }
     }
 
-    /// Does it; `show` is told of every blob.
+    /// Submits the study. Calls `show` after each uploaded blob.
     ///
     /// # Errors
-    /// No answer, another study of that name, no holder for a blob.
+    /// No node responds, a different study has that name, or no node accepts a blob.
     pub(crate) async fn send(
         self,
         client: &Arc<Client>,
@@ -102,8 +91,8 @@ impl Submission {
             if lacking == Some(0) {
                 break;
             }
-            // Some of the data may have gone with a node. The study is there: that its data cannot
-            // be looked after now is no failure of it.
+            // Data may have been lost with a node, so upload again. The study already exists, so an
+            // error here does not fail the submission.
             if let Ok((_, more)) = self.create(client, upload, &show).await {
                 upload = more;
             }
@@ -114,7 +103,7 @@ impl Submission {
         Ok(Submitted { study, upload, lacking, nodes_lacking })
     }
 
-    /// Brings what no node has, and creates the study, if it is not there.
+    /// Uploads the missing blobs, and creates the study unless it exists.
     async fn create(
         &self,
         client: &Arc<Client>,
@@ -125,12 +114,12 @@ impl Submission {
         loop {
             upload = self.bring(client, upload, show).await?;
             match client.create(&self.name, self.priority, &self.prepared.creation).await {
-                // A node that had some of the data may have gone since; of a name that is taken
-                // the plan will tell.
+                // A node that had some of the data may have left. If the name is taken instead, the
+                // next plan reports that.
                 Err(ClusterError::Refused { status: CONFLICT, .. })
                     if let Some(delay) = backoff.try_next_delay() =>
                 {
-                    // Or it has just joined, and the leader has not heard from it yet.
+                    // Or the node has just joined, and the leader has not heard from it yet.
                     tokio::time::sleep(delay).await;
                 }
                 created => return Ok((created?, upload)),
@@ -138,7 +127,7 @@ impl Submission {
         }
     }
 
-    /// Brings what no node has to where it is to be.
+    /// Uploads the blobs that no node has to their planned holders.
     async fn bring(
         &self,
         client: &Arc<Client>,
@@ -169,8 +158,8 @@ impl Submission {
     }
 }
 
-/// Waits until a study's data lies on as many nodes as it is to lie on, or until nothing has
-/// happened to it for so long. Gives back how many copies are still to be made, if somebody tells.
+/// Waits until a study's data is fully replicated, or replication has stalled for `patience`.
+/// Returns the number of missing replicas, if the cluster reports it.
 async fn await_copies(client: &Client, name: &str, patience: Duration) -> Option<u64> {
     let (mut least, mut since) = (None, Instant::now());
     loop {
@@ -191,7 +180,7 @@ async fn await_copies(client: &Client, name: &str, patience: Duration) -> Option
     }
 }
 
-/// Several at a time; the first that nobody takes ends it.
+/// Uploads concurrently, and stops at the first blob that no node accepts.
 async fn send_all(
     client: &Arc<Client>,
     wanted: Vec<(Blob, Vec<Holder>)>,

@@ -27,10 +27,9 @@ use wallaby_programs::project::archive;
 use wallaby_programs::{NESTED, own_name};
 use wallaby_train::DeviceKind;
 
-/// For how long the nodes of a cluster that is being started may not answer yet.
+/// How long to retry a cluster that may still be starting.
 const STARTING: Duration = Duration::from_secs(3);
 
-/// Between two looks whether they do.
 const LOOK: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
@@ -45,7 +44,8 @@ pub(crate) struct SubmitOptions {
 }
 
 impl Service {
-    /// Idempotent. `tell` counts the rows that are read, and `progress` follows the upload.
+    /// Idempotent. `tell` receives row counts while the data is read, and `progress` follows the
+    /// upload.
     pub(crate) fn submit(
         &self,
         file: StudyFile,
@@ -163,7 +163,7 @@ impl Service {
 }
 
 impl Service {
-    /// Files that have appeared since a study started, such as its own output, make no other study.
+    /// Keeps a study's original snapshot if files were only added since, such as its own output.
     fn keep_snapshot(&self, snapshot: &mut Option<Vec<u8>>, study: &Study) -> Result<(), Error> {
         let (name, code) = (&study.creation.spec.name, study.creation.manifest.code);
         let Some((new, code)) = snapshot.as_ref().zip(code) else { return Ok(()) };
@@ -193,7 +193,7 @@ impl Service {
     }
 }
 
-/// The node with the least memory of those that run units: any trial may come to it.
+/// The worker with the least memory, which any trial may be scheduled on.
 fn smallest(nodes: &[NodeInfo]) -> Option<&NodeInfo> {
     let leaves = |node: &&NodeInfo| matches!(node.state, NodeState::Left | NodeState::Draining);
     nodes
@@ -202,7 +202,7 @@ fn smallest(nodes: &[NodeInfo]) -> Option<&NodeInfo> {
         .min_by_key(|node| node.memory)
 }
 
-/// Refuses a study that no node can run, and tells who will not.
+/// Fails if no node can run the study's program, and warns about the nodes that will not.
 fn look_for_programs(
     nodes: &[NodeInfo],
     request: &Request,
@@ -249,7 +249,7 @@ fn look_for_programs(
     Ok(())
 }
 
-/// Waits a moment for a cluster that is just being started.
+/// Lists the nodes, retrying briefly in case the cluster is still starting.
 async fn answers(client: &Client) -> Result<Vec<NodeInfo>, ClusterError> {
     let began = Instant::now();
     loop {

@@ -1,5 +1,5 @@
-//! What is in no record of a study and belongs into its live view: the slots of all nodes, and
-//! what they run. Asks the cluster twice a second; what it does not hear stays as it was.
+//! Polls a cluster for the live view's slots and their units in flight, which are not in the
+//! journal. Keeps the last values if a poll fails.
 
 use crate::cluster::Client;
 use crate::report::progress::{Running, Surroundings};
@@ -11,7 +11,7 @@ use wallaby_core::ids::{Moment, NodeId, SlotId};
 
 const EVERY: Duration = Duration::from_millis(500);
 
-/// The surroundings of a study, kept up to date until nobody looks any more.
+/// A study's slot activity, updated until all receivers are dropped.
 pub(super) fn of_study(client: Arc<Client>, name: String) -> Surroundings {
     let (running, running_seen) = watch::channel(Vec::new());
     let (places, places_seen) = watch::channel(Vec::new());
@@ -29,7 +29,7 @@ pub(super) fn of_study(client: Arc<Client>, name: String) -> Surroundings {
     Surroundings { running: running_seen, pausing, places: places_seen }
 }
 
-/// All slots in a row, by the names of their nodes, and the units by their place in that row.
+/// The names of all slots, sorted by node name, and the units with their slot's index in that list.
 fn arrange(nodes: &[NodeInfo], units: &[RunningInfo]) -> (Vec<String>, Vec<Running>) {
     let known = nodes.iter().flat_map(|node| {
         (0..node.slots).map(|index| (node.name.clone(), SlotId { node: NodeId(node.id), index }))

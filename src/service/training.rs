@@ -35,7 +35,7 @@ use wallaby_core::record::Entry;
 use wallaby_core::study::{Phase, Study};
 use wallaby_train::{Registry, canary};
 
-/// How often the live view looks at what the slots run.
+/// How often the live view polls the units in flight.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// A run folder that this process has locked in order to run its study.
@@ -69,7 +69,7 @@ pub(crate) trait View: Send + Sync {
     }
 }
 
-/// Shows nothing, and calls this once the study has started.
+/// A frontend that shows nothing, and calls its closure once the study has started.
 pub(super) struct Silent(pub(super) Box<dyn Fn() + Send + Sync>);
 
 impl View for Silent {
@@ -131,7 +131,7 @@ async fn drive(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
             },
         );
     }
-    // Also after a failure: a journal that is closed in order needs no mending.
+    // Also after a failure: a cleanly closed journal needs no repair.
     let closed = run.journal.clone().close().await;
     let study = study?;
     closed?;
@@ -143,7 +143,8 @@ async fn run_to_rest(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error>
     let (mut study, mut mlflow) = (run.study.clone(), None);
     let pending = orders::waiting(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
     if !matches!(study.phase, Phase::Ended(_)) || !pending.is_empty() {
-        // Callers have checked this earlier, unless the journal was lost or an order has just come.
+        // Callers have already checked this, unless the journal was lost or a request has just
+        // arrived.
         if let Some(host) = PythonHost::of_study(&study.creation, &run.folder.blobs()) {
             host.require(&run.folder.path().to_string_lossy(), Purpose::RunTrials)?;
         }
@@ -175,10 +176,9 @@ async fn run_to_rest(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error>
     Ok(study)
 }
 
-/// Whoever hears of a study as it goes on.
 type Listeners = Vec<Box<dyn Progress>>;
 
-/// Files and other tools that hear of the study as it goes on.
+/// The metrics file and the trackers that follow the study.
 fn listeners(run: &OpenRun, entries: &[Entry]) -> Result<(Listeners, Option<Mlflow>), Error> {
     let (study, folder) = (&run.study, &run.folder);
     let metrics = run.facts.metrics(study);
@@ -197,11 +197,11 @@ fn listeners(run: &OpenRun, entries: &[Entry]) -> Result<(Listeners, Option<Mlfl
     Ok((all, mlflow))
 }
 
-/// Writes the results; of a study that has ended all of them must be there.
+/// Writes the results. A failure is an error only if the study has ended.
 async fn leave_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
     let ended = matches!(study.phase, Phase::Ended(_));
     match write_results(run, study).await {
-        // What they lack may be what the study waits for; they are written again at its next rest.
+        // The study may have paused for the same cause. They are written again when it next stops.
         Err(error) if !ended => report(&error.to_string()),
         written => written?,
     }
@@ -227,7 +227,7 @@ async fn write_results(run: &OpenRun, study: &Study) -> Result<(), Error> {
     files::write_report(&run.folder, &entries, study, &run.facts)
 }
 
-/// Runs a node and watches it to its end; gives back the study as it then is.
+/// Runs a node until the study ends or pauses, and returns the study's final state.
 async fn follow(
     run: &OpenRun,
     slots: u32,
@@ -236,7 +236,7 @@ async fn follow(
     mut listeners: Listeners,
 ) -> Result<Study, Error> {
     quiet_panics_of_trainers();
-    // Before the node, so that none comes while nobody listens.
+    // Install the handlers before the node starts, so that no signal is missed.
     let signals = Signals::listen_for(run.site.machine.as_deref());
     let signals = signals.map_err(|error| Error::Unexpected(format!("no signals: {error}")))?;
     let mut node = Node::start(NodeArgs {
@@ -270,7 +270,8 @@ async fn follow(
             studies.pause(id).await?;
         }
         pauser.abort();
-        // An order that is carried out is also removed: else the next process would obey it again.
+        // Let the task finish: an applied request must be deleted, or the next process would apply
+        // it again.
         drop(enough);
         let _ = obeying.await;
         Ok::<_, Error>(followed.is_ok().then(|| observer.into_study()))
@@ -282,12 +283,12 @@ async fn follow(
     node.stop().await;
     match seen {
         Some(study) => Ok(study),
-        // What it saw last is not what the study has come to.
+        // The observer failed, so its state is stale.
         None => replay(&run.folder, &run.entries().await?),
     }
 }
 
-/// Carries out the orders that others have left.
+/// Applies the requests in the run's inbox.
 async fn obey(folder: &RunFolder, studies: &Studies, study: StudyId) -> Result<(), NodeError> {
     for order in orders::waiting(folder).into_iter().flatten() {
         studies.tell(study, order.event.clone()).await?;
@@ -296,7 +297,7 @@ async fn obey(folder: &RunFolder, studies: &Studies, study: StudyId) -> Result<(
     Ok(())
 }
 
-/// The same for those that come while the study runs, until it is over.
+/// Keeps applying requests while the study runs, until `over` resolves.
 async fn obey_others(
     folder: RunFolder,
     studies: Studies,
@@ -304,7 +305,7 @@ async fn obey_others(
     mut over: oneshot::Receiver<()>,
 ) {
     let mut reported = std::collections::BTreeSet::new();
-    // A node that has failed says so itself.
+    // A failed node reports its own error.
     while obey(&folder, &studies, study).await.is_ok() {
         let unreadable = orders::waiting(&folder).into_iter().filter_map(Result::err);
         unreadable
@@ -317,7 +318,7 @@ async fn obey_others(
     }
 }
 
-/// What is in no record: what the slots run, and whether a pause was asked for.
+/// Polls the units in flight for the live view.
 fn surroundings(studies: Studies, paused: watch::Receiver<bool>) -> Surroundings {
     let (running, seen) = watch::channel(Vec::new());
     tokio::spawn(async move {
@@ -338,7 +339,7 @@ fn surroundings(studies: Studies, paused: watch::Receiver<bool>) -> Surroundings
     Surroundings::of_node(seen, paused)
 }
 
-/// The first signal pauses, the second leaves at once.
+/// The first signal pauses the study, and the second exits immediately.
 async fn pause_on_signals(
     mut signals: Signals,
     studies: Studies,
@@ -354,11 +355,11 @@ async fn pause_on_signals(
         signals.next().await;
         view.aside(&|| std::process::exit(130));
     };
-    // A node that has failed says so itself.
+    // A failed node reports its own error.
     let _ = tokio::join!(studies.tell(study, Event::PauseRequested), leave);
 }
 
-/// Says what is about to happen.
+/// Prints warnings about the run that is starting, and notifies the frontend.
 fn announce(run: &OpenRun, numerics: Digest, view: &dyn View) {
     let (study, slots) = (&run.study, run.site.slots);
     if study.numerics.last().is_some_and(|before| *before != numerics) {

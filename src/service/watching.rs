@@ -1,5 +1,4 @@
-//! Watches a study of a cluster from anywhere: its records over HTTP, folded and shown as those
-//! of a run are.
+//! Follows a cluster study: fetches its records over HTTP, and reports progress as for a local run.
 
 use super::surroundings;
 use crate::cluster::{Client, ClusterError, RemoteStudy};
@@ -10,10 +9,10 @@ use std::time::Duration;
 use wallaby_core::record::Entry;
 use wallaby_core::study::{Phase, Study};
 
-/// How long one question waits for the next record.
+/// The long-poll timeout for the next record.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// A study that is watched.
+/// Follows one cluster study.
 pub(crate) struct Watching {
     client: Arc<Client>,
     name: String,
@@ -21,34 +20,33 @@ pub(crate) struct Watching {
 }
 
 impl Watching {
-    /// Reads what there is of the study so far.
+    /// Reads the study's records so far.
     ///
     /// # Errors
-    /// No answer, no such study.
+    /// No node responds, or there is no such study.
     pub(crate) async fn start(client: Arc<Client>, name: &str) -> Result<Self, Error> {
-        // So that the study can be followed when the nodes that were asked first are gone.
+        // Learn all nodes' addresses, in case the seeds go down.
         client.nodes().await?;
         let remote = RemoteStudy::read(Arc::clone(&client), name).await?;
         Ok(Self { client, name: name.to_owned(), remote })
     }
 
-    /// The study as seen last.
+    /// The study after the last applied record.
     pub(crate) fn study(&self) -> &Study {
         &self.remote.study
     }
 
-    /// What happened so far.
     pub(crate) fn entries(&self) -> &[Entry] {
         &self.remote.entries
     }
 
-    /// What the live view shows besides the records.
+    /// The slot activity for the live view.
     pub(crate) fn surroundings(&self) -> Surroundings {
         surroundings::of_study(Arc::clone(&self.client), self.name.clone())
     }
 
-    /// Shows what happens, until `rests` says that it is enough. `warn` is told when an outage begins,
-    /// and when the study gets no further, with the reason.
+    /// Reports progress until `rests` accepts the study's phase. Calls `warn` when an outage
+    /// starts, and when the study stalls, with the reason.
     ///
     /// # Errors
     /// An outage of more than a minute.
@@ -75,11 +73,11 @@ impl Watching {
         Ok(())
     }
 
-    /// Tells why the study gets no further, unless that was `told` already; what is known of it now.
+    /// Warns why the study is stalled, unless the causes equal `told`. Returns the current causes.
     async fn explain(&self, told: Vec<String>, warn: &impl Fn(&str)) -> Vec<String> {
-        // Who does not answer now is asked for records next, and told of then.
+        // An outage is reported by the next poll for records.
         let Ok(study) = self.client.study(&self.name).await else { return told };
-        // How long something has lasted is no news.
+        // Compare only the kinds, since the messages contain durations that keep changing.
         let kinds: Vec<String> = study.causes.iter().map(|cause| cause.cause.clone()).collect();
         if kinds != told {
             for cause in &study.causes {

@@ -11,14 +11,15 @@ use wallaby_train::Declared;
 
 pub(super) const AUTO: &str = "auto";
 
-/// Up to so many rows, and so many values in all, a table is cross-validated.
+/// Tables up to this many rows and total values are cross-validated.
 const FOLDED_ROWS_MAX: usize = 20_000;
 const FOLDED_VALUES_MAX: usize = 1_000_000;
 
-/// Trees need all rows on one node. Beyond so many values only the MLP is searched, over partitions.
+/// Trees need all rows on one node. Above this many values only the MLP is searched, over
+/// partitions.
 const BOOSTED_VALUES_MAX: usize = 250_000_000;
 
-/// From so many images on, a ResNet is tried as well.
+/// With at least this many images, a ResNet is also tried.
 const RESNET_ROWS_MIN: usize = 10_000;
 
 /// A study whose families are still to be chosen.
@@ -29,7 +30,8 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// If `root` says `auto`, it names every candidate from here on, so that its keys can be checked.
+    /// If the family is `auto`, saves the original tree and lists every candidate in `root`, so
+    /// that its keys can be validated.
     pub(super) fn take(root: &mut Table, families: &[Declared]) -> Option<Self> {
         let family = inner(root, &["model"])?.get(FAMILY)?;
         let pending = (family.content == Content::Text(AUTO.to_owned()))
@@ -44,7 +46,7 @@ impl Pending {
 }
 
 impl StudyFile {
-    /// The study with `auto` resolved for data of so many rows, test rows aside; `None` without `auto`.
+    /// The study with `auto` resolved for `rows` non-test rows. `None` if it does not use `auto`.
     ///
     /// # Errors
     /// It sets a hyperparameter that none of the chosen families has.
@@ -124,7 +126,7 @@ const SPACE: [(&str, &str); 10] = [
     ("leaf_penalty", r#"{ low = 0.1, high = 30.0, scale = "log" }"#),
 ];
 
-/// The first trials: a family, and its values in the order of [`SPACE`].
+/// The initial trials: a family, and its values in the order of [`SPACE`].
 const FIRST: [(&str, [&str; 10]); 7] = [
     ("trees", ["", "", "", "", "6", "0.05", "0.8", "0.6", "1.0", "1.0"]),
     ("mlp", ["3e-3", "0.05", "[128, 128]", "0.1", "", "", "", "", "", ""]),
@@ -149,7 +151,7 @@ fn for_tables(root: &mut Table, rows: usize) {
         format!("{{ family = {family:?}{values} }}")
     });
     set_default(root, "search.first", &format!("[{}]", first.join(", ")));
-    // Some thirty steps an epoch at least, with weights averaged over about one epoch.
+    // At least about 30 steps per epoch, with weights averaged over about one epoch.
     let batch = (rows / 64).next_power_of_two().clamp(8, 256);
     let decay = (1.0 - batch as f64 / rows.max(1) as f64).clamp(0.9, 0.999);
     set_default(root, "model.batch_size", &batch.to_string());

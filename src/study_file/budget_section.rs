@@ -1,4 +1,4 @@
-//! `[budget]`: when the study ends. Knows how durations are written.
+//! `[budget]`: when the study ends. Also parses durations.
 
 use super::field::Field;
 use super::node::{Content, Table};
@@ -6,17 +6,16 @@ use super::report::Report;
 use super::section::Section;
 use wallaby_core::spec::{Budget, EPOCHS, SamplerKind};
 
-/// How many trials there are, and how many epochs each has, unless it is said otherwise.
 const TRIALS: u32 = 20;
 const EACH_EPOCHS: u32 = 10;
 
-/// How long a unit may make no progress unless it is said otherwise.
+/// The default time that a unit may go without progress.
 const STALL_SECONDS: u32 = 600;
 
-/// The longest time that can be said.
+/// Larger values of `budget.stall` are clamped to this.
 const STALL_SECONDS_MAX: u64 = 86_400;
 
-/// The section; a grid knows by itself how many trials it has.
+/// Validates `[budget]`. A grid has no default trial count, since its size determines that.
 pub(super) fn check(
     root: &Table,
     sampler: Option<SamplerKind>,
@@ -33,7 +32,7 @@ pub(super) fn check(
     let stall = section.get("stall").and_then(|field| duration(&field, report));
     Budget {
         trials: trials.or((sampler != Some(SamplerKind::Grid)).then_some(TRIALS)),
-        // Nobody knows how often a program reports.
+        // How often a program reports is unknown.
         epochs: epochs.unwrap_or(if is_program { 1 } else { EACH_EPOCHS }),
         wall_clock_seconds: wall_clock.and_then(|field| duration(&field, report)),
         compute_seconds: compute.and_then(|field| duration(&field, report)),
@@ -59,8 +58,8 @@ pub(crate) fn duration(field: &Field<'_>, report: &mut Report) -> Option<u64> {
     seconds.filter(|seconds| *seconds > 0)
 }
 
-/// Hours, minutes and seconds, at least one of them, each at most once and in this order; `None`
-/// if they are not.
+/// Parses a duration such as `1h30m` into seconds. It needs at least one of `h`, `m` and `s`, each
+/// at most once and in that order.
 pub(crate) fn seconds_of(text: &str) -> Option<u64> {
     let mut rest = text;
     let mut total = 0u64;

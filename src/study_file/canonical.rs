@@ -1,5 +1,6 @@
 //! The effective study as JSON: overrides applied, defaults filled in, keys in a fixed order.
-//! Reading it again gives the same study; its digest names what determines the result.
+//! Parsing it gives the same study, and its digest identifies everything that determines the
+//! result.
 
 use super::StudyFile;
 use super::domains::SCALES;
@@ -30,8 +31,8 @@ impl StudyFile {
         in_json(&Study::of(self))
     }
 
-    /// Digest of everything the file says that determines the result: all but where data and programs are,
-    /// `budget.stall`, and of `run` all but the order.
+    /// A digest of the settings that determine the result. Excludes the paths of data and programs,
+    /// `budget.stall`, and the keys of `[run]` that do not affect results.
     pub fn fingerprint(&self) -> Digest {
         let mut study = Study::of(self);
         study.data = self.data.essence();
@@ -196,10 +197,11 @@ struct Run {
 
 impl<'a> Study<'a> {
     fn of(file: &'a StudyFile) -> Self {
-        // What several families have means the same to all. That a family is searched, the space says.
+        // Families share the meaning of a parameter name. A searched family appears in the space
+        // instead.
         let fixed = file.models.0.iter().flatten();
         let fixed = fixed.filter(|(name, _)| !file.search.space.domains.contains_key(*name));
-        // What follows from the budget is not said, so that another budget is the only difference.
+        // Omit values derived from the budget, so that a budget change is the only difference.
         let epochs = Value::Int(file.budget.epochs.into());
         let follows = |name: &str, value: &Value| name == SCHEDULE_EPOCHS && *value == epochs;
         let fixed = fixed.filter(|(name, value)| !follows(name, value));

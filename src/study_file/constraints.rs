@@ -9,7 +9,8 @@ use wallaby_core::search::{Ask, History, sampler};
 use wallaby_core::space::Space;
 use wallaby_core::spec::SamplerKind;
 
-/// The constraints in `field`, which may speak of `names`, if these are known. Errors show `example`.
+/// Parses the constraints in `field`. If `names` is given, they may refer only to those. Errors
+/// show `example`.
 pub(super) fn check(
     field: &Field<'_>,
     names: Option<&[&str]>,
@@ -45,7 +46,7 @@ fn constraint(
     Some(constraint)
 }
 
-/// Reports constraints that leave nothing of the space.
+/// Reports constraints that no sampled configuration satisfies.
 pub(super) fn check_room(
     space: &Space,
     model: &ModelSection<'_>,

@@ -7,11 +7,10 @@ use super::report::Report;
 use super::section::Section;
 use wallaby_data::raw::RawSpec;
 
-/// The keys that apply to users' own files.
+/// The keys that apply to the user's own files.
 const OF_FILES: [&str; 7] =
     ["path", "folder", "format", "validation", "test", "partitions", "replicas"];
 
-/// The keys that describe preprocessing.
 const OF_PREPROCESSING: [&str; 10] = [
     "scaling",
     "standardize",
@@ -30,7 +29,7 @@ const OF_PREPROCESSING: [&str; 10] = [
 pub(crate) enum Layout {
     /// Scaled and encoded.
     Preprocessed,
-    /// A table as it is.
+    /// A table without preprocessing.
     Raw(RawSpec),
     /// The user's files, unopened.
     Files,

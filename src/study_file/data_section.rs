@@ -1,4 +1,4 @@
-//! `[data]`: where the data lies, what it means and how it is cut. Never opens a file.
+//! `[data]`: the data's location, interpretation and partitioning. Never opens a file.
 
 use super::data_layout::{self, Layout};
 use super::field::{Field, Words};
@@ -14,7 +14,6 @@ use wallaby_data::{
     TaskKind, Transform, delimiter_named, is_date_form, is_encoding,
 };
 
-/// The words for tasks.
 const TASKS: &Words<TaskKind> =
     &[("classification", TaskKind::Classification), ("regression", TaskKind::Regression)];
 
@@ -31,7 +30,7 @@ const SCALINGS: &Words<ScalingKind> = &[
 
 const DECIMALS: &Words<char> = &[(".", '.'), (",", ',')];
 
-/// The longest side of an image, and the longest window of a series.
+/// The maximum side of an image, and the maximum window of a time series.
 const SIDE_MAX: u32 = 4_096;
 const STEPS_MAX: u32 = 10_000;
 
@@ -41,22 +40,22 @@ const FOLDS_MAX: u32 = 100;
 /// The data of a study.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DataSection {
-    /// What was said, with what stands for the rest.
+    /// The settings, with defaults filled in.
     pub spec: DataSpec,
     pub(crate) layout: Layout,
     /// Overrides `cluster.replicas`.
     pub(crate) replicas: Option<u32>,
-    /// What was said, as it was said.
+    /// The keys that the user set, as written.
     given: Map<String, Json>,
 }
 
 impl DataSection {
-    /// Whether there is none: a program of the user's reads data of its own.
+    /// Whether the study has no `[data]`, because its program loads its own.
     pub(crate) fn is_absent(&self) -> bool {
         self.spec.source.path.is_empty()
     }
 
-    /// What was said, with a path that is valid wherever it is read.
+    /// The explicit settings, with absolute paths.
     pub(super) fn canonical(&self) -> Map<String, Json> {
         let mut given = self.given.clone();
         if self.is_absent() {
@@ -109,14 +108,14 @@ impl DataSection {
         self.spec.source.confined_to = folder;
     }
 
-    /// The first key that is not the same.
+    /// The first key whose value differs.
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
         let (ours, theirs) = (self.canonical(), other.canonical());
         let mut keys = ours.keys().chain(theirs.keys());
         keys.find(|key| ours.get(*key) != theirs.get(*key)).cloned()
     }
 
-    /// What determines the result, beside the data itself.
+    /// The explicit settings without paths: what determines the result, besides the data itself.
     pub(super) fn essence(&self) -> Map<String, Json> {
         let is_path = |key: &str, value: &Json| {
             key == "path" || matches!(key, "validation" | "test") && value.is_string()
@@ -126,7 +125,7 @@ impl DataSection {
     }
 }
 
-/// Where keys stand.
+/// The source position of each key.
 pub(super) type Places = BTreeMap<String, Origin>;
 
 /// The key that a data error is about; `None` if it is about the data itself.
@@ -252,7 +251,7 @@ fn source(section: &Section<'_>, folder: &str, report: &mut Report) -> Source {
     }
 }
 
-/// Everything that the section says, as JSON. `folder` becomes part of the paths, and `standardize`
+/// The section's explicit settings as JSON. `folder` is merged into the paths, and `standardize`
 /// becomes `scaling`.
 fn given(section: &Section<'_>) -> Map<String, Json> {
     let entry = |(key, field): (&str, Field<'_>)| match (key, &field.node.content) {
@@ -264,7 +263,7 @@ fn given(section: &Section<'_>) -> Map<String, Json> {
     section.fields().filter_map(entry).collect()
 }
 
-/// A share of the rows, or a file of their own, which is read as the data is.
+/// A holdout set: a fraction of the rows, or a separate file that is read like the training data.
 fn held_back(
     section: &Section<'_>,
     key: &str,
@@ -291,7 +290,7 @@ fn held_back(
     }
 }
 
-/// One word for all columns, or a table with a word for each; `others` names the rest there.
+/// One scaling for all columns, or a table by column in which `others` sets the default.
 fn scalings(
     section: &Section<'_>,
     report: &mut Report,
@@ -314,7 +313,7 @@ fn scalings(
     }
 }
 
-/// A table from the names of columns to words.
+/// A table that maps column names to enum values.
 fn words<T: Clone>(
     section: &Section<'_>,
     key: &str,
@@ -329,7 +328,7 @@ fn words<T: Clone>(
     fields.into_iter().filter_map(word).collect()
 }
 
-/// Each element of a list.
+/// Parses each element of a list with `read`.
 fn list<T>(
     section: &Section<'_>,
     key: &str,
@@ -348,7 +347,7 @@ fn list<T>(
     }
 }
 
-/// What stands in a cell, also if it looks like a number.
+/// A cell's text. A number is accepted as its text.
 fn cell(field: &Field<'_>, report: &mut Report) -> Option<String> {
     match &field.node.content {
         Content::Text(text) => Some(text.trim().to_owned()),
@@ -406,7 +405,7 @@ fn encoding(field: &Field<'_>, report: &mut Report) -> Option<String> {
     }
 }
 
-/// One form, or a list of them.
+/// One date format, or a list of them.
 fn date_forms(section: &Section<'_>, report: &mut Report) -> Vec<String> {
     match section.get("dates") {
         Some(field) if !matches!(field.node.content, Content::List(_)) => {
@@ -416,7 +415,7 @@ fn date_forms(section: &Section<'_>, report: &mut Report) -> Vec<String> {
     }
 }
 
-/// In the letters of `strftime`.
+/// A `strftime` format.
 fn date_form(field: &Field<'_>, report: &mut Report) -> Option<String> {
     match &field.node.content {
         Content::Text(form) if is_date_form(form) => Some(form.clone()),
@@ -440,7 +439,7 @@ fn size(field: &Field<'_>, report: &mut Report) -> Option<[u32; 2]> {
     None
 }
 
-/// Where the keys stand that only the data itself can prove wrong.
+/// The source positions of the `[data]` keys, for errors that only reading the data reveals.
 pub(super) fn places(root: &Table) -> Places {
     match root.get("data").map(|node| &node.content) {
         Some(Content::Table(section)) => {

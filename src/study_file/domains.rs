@@ -1,6 +1,5 @@
-//! `[search.space]`: a domain for each searched parameter, every value of which the parameter
-//! accepts, and when the parameter is there. What a sampler asks of the whole space is checked here
-//! too.
+//! `[search.space]`: each searched parameter's domain and conditions. Checks that the parameter
+//! accepts every value, and that the sampler supports the whole space.
 
 use super::field::{Field, Words};
 use super::model_section::{ModelSection, accepted, find};
@@ -14,10 +13,10 @@ use wallaby_core::space::{Condition, Domain, POINTS_MAX, Scale, Space};
 use wallaby_core::spec::{GRID_MAX, SamplerKind};
 use wallaby_core::value::Value;
 
-/// The words for scales.
 pub(super) const SCALES: &Words<Scale> = &[("linear", Scale::Linear), ("log", Scale::Log)];
 
-/// The space in `field`, for a model of `model` and a sampler, if one is named.
+/// Parses the space in `field`, and validates it against the model and the sampler, if one is
+/// named.
 pub(super) fn check(
     field: &Field<'_>,
     model: &ModelSection<'_>,
@@ -72,7 +71,7 @@ fn conditions(
         if searched.get(name).is_none() && !space.domains.contains_key(name) {
             field.remark("is not searched, expected a parameter of [search.space]", report);
         }
-        // What is wrong with its domain has been said.
+        // An invalid domain has already been reported.
         let Some(domain) = space.domains.get(name) else { continue };
         let mut values = Vec::new();
         for item in field.items() {

@@ -35,7 +35,7 @@ pub(super) fn set_defaults(root: &mut Table) {
     }
 }
 
-/// Refuses what needs the space in advance.
+/// Rejects settings that need the space in advance.
 pub(super) fn check(
     section: &Section<'_>,
     search: &Search,

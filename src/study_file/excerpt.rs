@@ -1,9 +1,9 @@
-//! The source line of an error in a study file, with carets under what is wrong.
+//! Renders the source line of a study file error, with carets under the offending text.
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use std::ops::Range;
 
-/// Points at the value that starts at byte `at` of `text`, or at `key` before it.
+/// Underlines the value that starts at byte `at` of `text`, or `key` if given.
 pub(super) fn excerpt(text: &str, line: u32, at: usize, key: Option<&str>) -> Option<String> {
     let start = text.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
     let source = text[start..].lines().next().filter(|it| !it.trim().is_empty())?;
@@ -19,7 +19,8 @@ pub(super) fn excerpt(text: &str, line: u32, at: usize, key: Option<&str>) -> Op
     Some(Renderer::plain().render(&[Group::with_level(Level::ERROR).element(snippet)]))
 }
 
-/// A string, a list or table as far as it is on this line, or a bare value.
+/// The span of the value at `at`: a string, a bare value, or the part of a list or table on this
+/// line.
 fn token(line: &str, at: usize) -> Range<usize> {
     let (mut depth, mut quote, mut is_escaped) = (0, None, false);
     for (offset, letter) in line[at..].char_indices() {

@@ -1,5 +1,5 @@
-//! One key of the file with its value, read as the type that is expected there.
-//! What does not fit goes to the report; the caller goes on with `None`.
+//! Typed access to one key of the file. A value of the wrong type is reported, and the caller
+//! continues with `None`.
 
 use super::node::{Content, Node};
 use super::report::Report;
@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 /// The longest value shown in a message, in characters.
 const SHOWN: usize = 60;
 
-/// Words of the file and what they stand for.
+/// The accepted strings of an enum-valued key, with their values.
 pub(crate) type Words<T> = [(&'static str, T)];
 
 /// A value under its dotted key.
@@ -22,12 +22,12 @@ pub(crate) struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// An element of this list, or a member of this table, that is reported under this key.
+    /// Wraps an element of this list or table, so that its errors use this key.
     pub(crate) fn item(&self, node: &'a Node) -> Field<'a> {
         Field { key: self.key.clone(), node }
     }
 
-    /// The elements of a list; anything else is a list of one.
+    /// The elements of a list. Any other value counts as a list of one.
     pub(crate) fn items(&self) -> impl Iterator<Item = Field<'a>> {
         let items = match &self.node.content {
             Content::List(items) => items.as_slice(),
@@ -36,12 +36,12 @@ impl<'a> Field<'a> {
         items.iter().map(|item| self.item(item))
     }
 
-    /// Reports this value as wrong.
+    /// Reports an error that shows the key and its value.
     pub(crate) fn wrong(&self, problem: impl Into<String>, report: &mut Report) {
         self.wrong_with_hint(problem, None, report);
     }
 
-    /// Reports this value as wrong, with a guess at what was meant.
+    /// Like [`Field::wrong`], with a "did you mean" suggestion.
     pub(crate) fn wrong_with_hint(
         &self,
         problem: impl Into<String>,
@@ -51,7 +51,7 @@ impl<'a> Field<'a> {
         report.add(self.node.origin, &self.key, Some(self.shown()), problem, hint);
     }
 
-    /// Reports something about this key for which its value need not be repeated.
+    /// Reports an error that shows the key without its value.
     pub(crate) fn remark(&self, problem: impl Into<String>, report: &mut Report) {
         report.add(self.node.origin, &self.key, None, problem, None);
     }
@@ -64,7 +64,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// A text that is not empty; `expected` says what it is for.
+    /// A non-empty string. `expected` describes it in the error.
     pub(crate) fn text(&self, expected: &str, report: &mut Report) -> Option<&'a str> {
         match &self.node.content {
             Content::Text(text) if !text.is_empty() => Some(text),
@@ -75,7 +75,6 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// `true` or `false`.
     pub(crate) fn flag(&self, report: &mut Report) -> Option<bool> {
         match self.node.content {
             Content::Bool(flag) => Some(flag),
@@ -99,7 +98,7 @@ impl<'a> Field<'a> {
         number
     }
 
-    /// A whole number of `range`.
+    /// An integer within `range`.
     pub(crate) fn whole<T>(&self, range: RangeInclusive<T>, report: &mut Report) -> Option<T>
     where
         T: TryFrom<i128> + PartialOrd + Display,
@@ -116,7 +115,7 @@ impl<'a> Field<'a> {
         fitting
     }
 
-    /// One of these words.
+    /// The value whose name in `words` matches. An error suggests a synonym or the nearest name.
     pub(crate) fn word<T: Clone>(&self, words: &Words<T>, report: &mut Report) -> Option<T> {
         let names = words.iter().map(|(name, _)| *name);
         let given = match &self.node.content {
@@ -134,7 +133,7 @@ impl<'a> Field<'a> {
     }
 }
 
-/// The word that stands for `meaning`.
+/// The name of `meaning` in the table.
 pub(crate) fn word_for<T: PartialEq>(words: &Words<T>, meaning: &T) -> &'static str {
     let found = words.iter().find(|(_, other)| other == meaning);
     found.map(|(word, _)| *word).expect("every meaning has a word in its table")

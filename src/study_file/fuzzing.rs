@@ -1,11 +1,10 @@
-//! What reads words of users and is nobody else's business, for the fuzz targets (`fuzz/`). Each
-//! function takes any text and asserts what holds for those that it accepts; no part of the
-//! library's interface.
+//! Entry points for the fuzz targets in `fuzz/`; not part of the public API. Each function takes
+//! arbitrary text, and asserts invariants for the input that it accepts.
 
 use crate::study_file::StudyFile;
 use wallaby_train::Registry;
 
-/// A study file, as JSON or TOML: what is accepted survives its canonical form.
+/// Asserts that an accepted study file round-trips through its canonical form.
 pub fn study_file(text: &str, name: &str) {
     let registry = Registry::built_in();
     let families = registry.declared();

@@ -1,5 +1,5 @@
-//! JSON text to the tree of the checker. Strict: no comments, no trailing commas, no key twice.
-//! Knows the syntax, never the keys.
+//! Parses JSON into the tree that is validated. Strict: no comments, trailing commas or duplicate
+//! keys. Checks syntax only.
 
 use super::line_index::LineIndex;
 use super::node::{Content, Node, Origin, Table};
@@ -23,7 +23,7 @@ const STRICT: ParseOptions = ParseOptions {
 
 type SyntaxError = (Origin, String);
 
-/// The tree of a whole document, or the place and the words of its first syntax error.
+/// Parses a document, or returns the position and message of its first syntax error.
 pub(super) fn parse(text: &str) -> Result<Node, SyntaxError> {
     let lines = LineIndex::of(text);
     let parsed = parse_to_ast(text, &CollectOptions::default(), &STRICT).map_err(|error| {
@@ -72,7 +72,7 @@ fn node(value: &Value<'_>, lines: &LineIndex) -> Result<Node, SyntaxError> {
     Ok(Node { origin: lines.origin(value.start()), content })
 }
 
-/// Whole if it is written so, as in TOML: `1` but not `1.0` or `1e3`.
+/// An integer only if written as one, as in TOML: `1`, but not `1.0` or `1e3`.
 fn number_of(text: &str) -> Content {
     match text.parse::<i128>() {
         Ok(number) => Content::Int(number),

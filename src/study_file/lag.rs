@@ -7,16 +7,18 @@ use super::section::Section;
 use wallaby_core::search::LagRule;
 use wallaby_core::spec::{Inputs, LAG, LAGS, PolicyKind, Search};
 
-/// The words for what decisions rest on.
+/// The values of `search.order`: whether decisions use a fixed set of results, or those that have
+/// arrived.
 pub(super) const INPUTS: &Words<bool> = &[("named", true), ("arrival", false)];
 
 pub(super) const RULES: &Words<LagRule> =
     &[("growing", LagRule::Growing), ("fixed", LagRule::Fixed)];
 
-/// The value of `search.lag` that leaves it to the slots.
+/// The value of `search.lag` that derives the lag from the number of slots.
 pub(super) const SLOTS: &str = "slots";
 
-/// Completes `search`, whose sampler, policy and space are settled, for a study of so many trials.
+/// Sets the lag of `search`, whose sampler, policy and space are already final, for `trials`
+/// trials.
 pub(super) fn check(section: &Section<'_>, search: &mut Search, trials: u32, report: &mut Report) {
     let arrives = matches!(search.policy, PolicyKind::Asha { .. });
     let (order, lag, rule) = (section.get("order"), section.get("lag"), section.get("lag_rule"));

@@ -1,8 +1,8 @@
-//! Finds the line of a byte in a text. Knows nothing of formats.
+//! Maps byte offsets to line numbers.
 
 use super::node::Origin;
 
-/// The places where lines start.
+/// The byte offset of each line's start.
 pub(super) struct LineIndex(Vec<usize>);
 
 impl LineIndex {
@@ -11,7 +11,7 @@ impl LineIndex {
         Self(std::iter::once(0).chain(breaks.map(|(place, _)| place + 1)).collect())
     }
 
-    /// The line that holds the byte at `place`.
+    /// The line that contains the byte at `place`.
     pub(super) fn origin(&self, place: usize) -> Origin {
         let line = self.0.partition_point(|start| *start <= place);
         Origin::Line(u32::try_from(line).unwrap_or(u32::MAX), place)

@@ -1,11 +1,10 @@
-//! How an amount of memory is written: `800MB`, `1.5GiB`, or a number of bytes.
+//! Parses memory sizes: `800MB`, `1.5GiB`, or a number of bytes.
 
 use super::field::Field;
 use super::node::Content;
 use super::report::Report;
 use wallaby_core::memory::MEMORY_MIN;
 
-/// The units and their bytes.
 const UNITS: [(&str, u64); 6] = [
     ("MB", 1_000_000),
     ("GB", 1_000_000_000),
@@ -15,7 +14,7 @@ const UNITS: [(&str, u64); 6] = [
     ("TiB", 1 << 40),
 ];
 
-/// The bytes that this value means: enough for a node to work with.
+/// The size in bytes, which must be at least a node's minimum.
 pub(crate) fn bytes_of(field: &Field<'_>, report: &mut Report) -> Option<u64> {
     let bytes = match &field.node.content {
         Content::Int(number) => u64::try_from(*number).ok(),

@@ -1,12 +1,11 @@
-//! A mistake in a study file, and all of them together. Words only: finding them is the
-//! checker's affair.
+//! Study file errors, and how they are displayed.
 
 use super::excerpt::excerpt;
 use super::node::Origin;
 use std::fmt;
 use thiserror::Error;
 
-/// One thing to mend: where, what stands there, and what was expected.
+/// One error in a study file: its position, the offending value, and what was expected.
 ///
 /// Shown as `digits.toml:14: search.sampler = "randm": expected one of grid, random, sobol;
 /// did you mean "random"?`, or with `--set` in place of file and line.
@@ -25,7 +24,7 @@ pub struct Mistake {
 }
 
 impl Mistake {
-    /// The line of the file, from 1; `None` for an override and for what is missing altogether.
+    /// The one-based line number. `None` for an override or a missing key.
     pub fn line(&self) -> Option<u32> {
         match self.origin {
             Origin::Line(line, _) => Some(line),
@@ -33,7 +32,7 @@ impl Mistake {
         }
     }
 
-    /// The dotted key, empty for an error of syntax.
+    /// The dotted key; empty for a syntax error.
     pub fn key(&self) -> &str {
         &self.key
     }
@@ -58,12 +57,12 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// Every mistake of a study file, in the order of its lines; never empty.
+/// All errors of a study file, in line order. Never empty.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub struct Mistakes(pub(super) Vec<Mistake>);
 
 impl Mistakes {
-    /// Shows each with its line of `text`, the file that was parsed.
+    /// Attaches each error's source line from `text`, the file that was parsed.
     pub(crate) fn with_source(mut self, text: &str) -> Self {
         for mistake in &mut self.0 {
             let Origin::Line(line, at) = mistake.origin else { continue };
@@ -73,14 +72,14 @@ impl Mistakes {
         self
     }
 
-    /// The mistakes, in the order of their lines, those of overrides last.
+    /// The errors in line order, with those of overrides last.
     pub fn iter(&self) -> impl Iterator<Item = &Mistake> {
         self.0.iter()
     }
 }
 
 impl fmt::Display for Mistakes {
-    /// One a line, without a line break at the end.
+    /// One per line, without a trailing newline.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, mistake) in self.0.iter().enumerate() {
             let line_break = if at == 0 { "" } else { "\n" };

@@ -1,4 +1,5 @@
-//! `[model]`: the families and their fixed parameters. Knows parameters by their declaration only.
+//! `[model]`: the families and their fixed parameters, validated against the families'
+//! declarations.
 
 use super::field::Field;
 use super::node::{Content, Node, Table};
@@ -16,14 +17,14 @@ use wallaby_train::program::FOLDER;
 
 const FAMILY_DEFAULT: &str = "mlp";
 
-/// The section, read from the file.
+/// The validated `[model]` section.
 pub(super) struct ModelSection<'a> {
-    /// The families that trials may be of.
+    /// The families that trials may use.
     families: Vec<&'a Declared>,
-    /// What can be set: the family, and all that any of the families has. `None` if no family is
-    /// known: then nothing can be said of parameters.
+    /// `family` and the parameters of all the families. `None` if the family is invalid, in which
+    /// case parameters cannot be validated.
     pub(super) parameters: Option<Vec<Parameter>>,
-    /// The parameters that are given.
+    /// The parameters that the file fixes.
     pub(super) fixed: Config,
 }
 
@@ -34,23 +35,23 @@ impl ModelSection<'_> {
         self.families.iter().filter(has).map(|family| family.name).collect()
     }
 
-    /// Whether one of the families learns from all rows at once.
+    /// Whether some family trains on all rows at once.
     pub(super) fn wants_all_rows(&self) -> bool {
         self.families.iter().any(|family| family.wants_all_rows)
     }
 
-    /// The parameter that names the program of the user's that learns, if one does.
+    /// The key that names the user's program, if the model is one.
     pub(super) fn program(&self) -> Option<&'static str> {
         self.families.iter().find_map(|family| family.program)
     }
 
-    /// The same, if that program reads data of its own.
+    /// Like [`ModelSection::program`], but only for a program that loads its own data.
     pub(super) fn reader(&self) -> Option<&'static str> {
         self.program().filter(|_| self.families.iter().any(|family| family.reads_own_data))
     }
 
-    /// Adds to a space the choice between the families, if there are several, and that parameters are
-    /// there only with a family that has them.
+    /// With several families, adds `family` to the space, and makes each parameter conditional on
+    /// the families that have it.
     pub(super) fn add_choice(&self, space: &mut Space) {
         if self.families.len() < 2 {
             return;
@@ -68,8 +69,8 @@ impl ModelSection<'_> {
         }
     }
 
-    /// The fixed settings of each family with all defaults, without the parameters that all trials
-    /// bring themselves. A whole trial has so many epochs.
+    /// Each family's fixed settings, with defaults and without the searched parameters. `epochs` is
+    /// the length of a full trial.
     pub(super) fn models(&self, space: &Space, epochs: u32) -> Models {
         let model = |Declared { name: family, parameters: own, .. }: &&Declared| {
             let mut fixed = self.fixed.clone();
@@ -86,7 +87,7 @@ impl ModelSection<'_> {
     }
 }
 
-/// The section and every value in it; `folder` is that of the file.
+/// Validates `[model]`. `folder` is the study file's folder.
 pub(super) fn check<'a>(
     root: &Table,
     folder: &str,
@@ -116,8 +117,8 @@ pub(super) fn check<'a>(
     }
 }
 
-/// The same for a program of the user's: it is there, is alone, and runs in a folder that is valid from
-/// everywhere.
+/// Further checks for a user program: its key is set and it is the only family. Also makes its
+/// folder absolute.
 fn of_program<'a>(
     mut model: ModelSection<'a>,
     program: &str,
@@ -140,7 +141,7 @@ fn of_program<'a>(
     model
 }
 
-/// The family as one of the searched parameters, if it stands there.
+/// The `family` entry of the search space, if any.
 fn searched_family(root: &Table) -> Option<Field<'_>> {
     let mut node = inner(root, SPACE)?.get(FAMILY)?;
     if let Content::Table(table) = &node.content {
@@ -149,7 +150,7 @@ fn searched_family(root: &Table) -> Option<Field<'_>> {
     Some(Field { key: format!("{}.{FAMILY}", SPACE.join(".")), node })
 }
 
-/// The families that trials may be of: one, several to choose from, or the usual one.
+/// The families that trials may use: those named in the file, or the default.
 fn chosen<'a>(
     section: &Section<'_>,
     root: &Table,
@@ -184,8 +185,8 @@ fn chosen<'a>(
     chosen.into_iter().collect()
 }
 
-/// The parameters of all these families, each once, after the family itself. `named` is where they
-/// are named.
+/// `family`, then the union of the families' parameters. Conflicts are reported on `named`, the
+/// field that lists the families.
 fn parameters(
     families: &[&Declared],
     named: Option<&Field<'_>>,
@@ -213,13 +214,13 @@ fn parameters(
     all
 }
 
-/// The parameter of that name, or the one that stands for all others.
+/// The parameter `name`, or else the wildcard parameter, whose name is empty.
 fn find_in<'a>(parameters: &'a [Parameter], name: &str) -> Option<&'a Parameter> {
     let named = parameters.iter().find(|parameter| parameter.name == name);
     named.or_else(|| parameters.iter().find(|parameter| parameter.name.is_empty()))
 }
 
-/// The parameter `name`; reported as an unknown key if there is none.
+/// Looks up the parameter `name`, and reports an unknown key if there is none.
 pub(super) fn find<'a>(
     parameters: &'a [Parameter],
     name: &str,
@@ -258,7 +259,7 @@ fn word_hint(accepts: &Accepts, field: &Field<'_>) -> Option<String> {
     }
 }
 
-/// `None` for what no parameter takes: a table, a date, a number past 64 bits.
+/// `None` for values that no parameter accepts: tables, dates, and integers beyond 64 bits.
 pub(super) fn value_of(node: &Node) -> Option<Value> {
     match &node.content {
         Content::Bool(flag) => Some(Value::Bool(*flag)),
@@ -272,8 +273,8 @@ pub(super) fn value_of(node: &Node) -> Option<Value> {
     }
 }
 
-/// One value in one form, `1` and `1.0` alike: so that doubles are seen, and that the effective
-/// study does not depend on how its author writes numbers.
+/// Converts numbers to the parameter's type, so that `1` and `1.0` count as duplicates and give the
+/// same effective study.
 fn in_its_form(value: Value, accepts: &Accepts) -> Value {
     match (accepts, value) {
         (Accepts::Int { .. }, value) => whole(value),

@@ -1,5 +1,5 @@
-//! A study file as a tree of values that know where they stand. TOML, JSON and overrides all
-//! become this tree, so that one checker serves them. Never knows which keys mean something.
+//! A study file as a tree of values with source positions. TOML, JSON and overrides all become this
+//! tree, so that one validator serves them all. Knows nothing about the keys.
 
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -8,15 +8,15 @@ use std::fmt;
 /// Where a value was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Origin {
-    /// Nowhere in particular: something that is missing from the file.
+    /// No position, as for a missing key.
     File,
-    /// A line of the file, from 1, and the byte of the file.
+    /// A one-based line number, and a byte offset in the file.
     Line(u32, usize),
-    /// An override of the command line.
+    /// A `--set` override.
     Override,
-    /// The flag of the command line for this key.
+    /// The command-line flag for this key.
     Flag(&'static str),
-    /// The variable of the environment for this section and key.
+    /// The environment variable for this section and key.
     Variable(&'static str, &'static str),
 }
 
@@ -44,15 +44,15 @@ pub(crate) struct Node {
 /// Keys in alphabetical order.
 pub(crate) type Table = BTreeMap<String, Node>;
 
-/// All that either format can say.
+/// A TOML or JSON value.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Content {
     Bool(bool),
-    /// Wide enough for every whole number a study accepts.
+    /// Wide enough for both `i64` and `u64`.
     Int(i128),
     Float(f64),
     Text(String),
-    /// A date of TOML or a `null` of JSON, as written.
+    /// A TOML date or a JSON `null`, as written.
     Foreign(String),
     List(Vec<Node>),
     Table(Table),
@@ -82,7 +82,7 @@ impl fmt::Display for Content {
     }
 }
 
-/// What a study file says, as it says it.
+/// Converts a value to JSON without interpreting it.
 pub(crate) fn to_json(content: &Content) -> Json {
     match content {
         Content::Bool(flag) => json!(flag),

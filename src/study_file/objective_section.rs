@@ -1,5 +1,5 @@
-//! `[objective]`: what is best. The defaults depend on the task, which may be known only once
-//! the data has been read, so they are settled later.
+//! `[objective]`: the metrics that rank trials. Their defaults depend on the task, which may be
+//! known only after the data is read, so they are resolved later.
 
 use super::constraints;
 use super::field::{Field, Words};
@@ -10,7 +10,6 @@ use wallaby_core::constraint::Constraint;
 use wallaby_core::spec::{Direction, OBJECTIVES_MAX, Objective, Ranking};
 use wallaby_data::{METRICS, Problem, Task, TaskKind};
 
-/// The words for directions.
 pub(super) const DIRECTIONS: &Words<Direction> =
     &[("maximize", Direction::Maximize), ("minimize", Direction::Minimize)];
 
@@ -23,7 +22,7 @@ const KEEP_MAX: u32 = 1000;
 /// Other names of `loss`, each with the task whose loss it is.
 const LOSS_ALIASES: [(&str, &str); 2] = [("log_loss", "classification"), ("mse", "regression")];
 
-/// All metrics of all tasks, and other names that people know them by.
+/// The metric names of all tasks, and their aliases.
 fn words() -> Vec<(&'static str, &'static str)> {
     let own = METRICS.iter().map(|metric| (metric.name, metric.name));
     let mut words: Vec<_> = own.chain(LOSS_ALIASES.map(|(alias, _)| (alias, "loss"))).collect();
@@ -35,11 +34,11 @@ fn words() -> Vec<(&'static str, &'static str)> {
 /// The objectives as far as the file states them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ObjectiveSection {
-    /// Validation metrics, what ranks first; none for the task's own.
+    /// The validation metrics, primary first. Empty for the task's default.
     pub metrics: Vec<String>,
-    /// Which way is better, for each of them; none for the metrics' own.
+    /// The direction of each metric. Empty for their usual directions.
     pub directions: Vec<Direction>,
-    /// What the metrics of a usable model satisfy.
+    /// Constraints that a usable model's metrics must satisfy.
     pub limits: Vec<Constraint>,
     /// The ranking, if it is stated.
     pub(crate) epoch: Option<Option<Ranking>>,
@@ -49,7 +48,7 @@ pub struct ObjectiveSection {
     loss_alias: Option<(&'static str, &'static str)>,
     /// Whether the model may report metrics of its own.
     pub(super) is_open: bool,
-    /// Where the metrics and the limits stand, for mistakes found after the data has been read.
+    /// The positions of `metric` and `limits`, for errors that are found after the data is read.
     pub(super) origins: [Origin; 2],
 }
 
@@ -92,7 +91,7 @@ impl ObjectiveSection {
         self.objectives()
     }
 
-    /// Where user code computes all metrics; `loss` if none is named.
+    /// The objectives when user code computes all metrics. Defaults to `loss`.
     fn of_own_metrics(&self, report: &mut Report) -> Vec<Objective> {
         let unknown = self.metrics.iter().find(|name| usual_direction(name).is_none());
         if let Some(name) = unknown.filter(|_| self.directions.is_empty()) {
@@ -107,7 +106,7 @@ impl ObjectiveSection {
         }
     }
 
-    /// An ensemble chooses among more trials than it has members.
+    /// How many trials keep their checkpoints. An ensemble needs more candidates than members.
     pub(super) fn kept(&self) -> Option<u32> {
         self.keep.or(self.average.filter(|it| *it > 1).map(|members| 4 * members))
     }
@@ -122,7 +121,7 @@ impl ObjectiveSection {
     }
 }
 
-/// Which way a metric is better, if its name tells: with or without what it is measured on.
+/// A metric's usual direction, if its name is known. Ignores prefixes such as `val_`.
 pub(crate) fn usual_direction(metric: &str) -> Option<Direction> {
     let metric = metric.to_lowercase().replace([' ', '/', '-'], "_");
     let parts = ["val_", "valid_", "validation_", "eval_", "test_", "dev_", "train_", "training_"];
@@ -135,7 +134,7 @@ pub(crate) fn usual_direction(metric: &str) -> Option<Direction> {
     Some(if known.more_is_better { Direction::Maximize } else { Direction::Minimize })
 }
 
-/// The section; a metric that `task` does not have is reported if the file states the task.
+/// Validates `[objective]`. If the file states `task`, its metrics are checked against that.
 pub(super) fn check(
     root: &Table,
     task: Option<TaskKind>,

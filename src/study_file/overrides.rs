@@ -1,21 +1,19 @@
-//! Overrides of the command line, `KEY=VALUE`, written into the tree before it is checked.
-//! Whether a key or a value makes sense is the checker's affair.
+//! Applies `KEY=VALUE` command-line overrides to the tree, which is validated afterwards.
 
 use super::node::{Content, Node, Origin, Table};
 use super::report::Report;
 use super::toml_tree;
 use std::collections::BTreeMap;
 
-/// Where parameters are fixed, and where they are searched.
+/// The paths of the fixed and the searched parameters.
 const MODEL: &[&str] = &["model"];
 pub(super) const SPACE: &[&str] = &["search", "space"];
 
 /// Deeper than any key of a study file.
 const DEPTH_MAX: usize = 8;
 
-/// Applies `overrides` in their order; of two for one key the later wins. One that fixes a
-/// parameter which the file searches, or the other way round, takes the file's word away: a
-/// parameter can only be one of the two.
+/// Applies `overrides` in order, so the last one for a key wins. A parameter is either fixed or
+/// searched, so an override of one kind removes the file's entry of the other.
 pub(super) fn apply(root: &mut Table, overrides: &[String], report: &mut Report) {
     for text in overrides {
         let (key, value) = text.split_once('=').unwrap_or((text, ""));
@@ -31,7 +29,8 @@ pub(super) fn apply(root: &mut Table, overrides: &[String], report: &mut Report)
     settle_parameters(root);
 }
 
-/// Where both are from the command line, or both from the file, they stay for the checker.
+/// Resolves parameters that are both fixed and searched in favour of the override. If both entries
+/// have the same source, validation reports them.
 fn settle_parameters(root: &mut Table) {
     let said = |path: &[&str]| -> BTreeMap<String, bool> {
         let entries = inner(root, path).into_iter().flatten();
@@ -71,13 +70,13 @@ pub(super) fn inner_mut<'a>(table: &'a mut Table, path: &[&str]) -> Option<&'a m
     })
 }
 
-/// Gives a dotted key a value, written as in TOML.
+/// Sets a dotted key to a value in TOML syntax.
 pub(super) fn replace(root: &mut Table, key: &str, value: &str) {
     let node = Node { origin: Origin::File, ..toml_tree::parse_override(value) };
     set(root, &key.split('.').collect::<Vec<_>>(), node);
 }
 
-/// The same, unless the key is set or the way to it is blocked by something else than a table.
+/// Like [`replace`], unless the key is already set or one of its parents is not a table.
 pub(super) fn set_default(root: &mut Table, key: &str, value: &str) {
     let path: Vec<&str> = key.split('.').collect();
     let is_missing =
@@ -97,7 +96,7 @@ fn remove(table: &mut Table, path: &[&str], name: &str) {
     }
 }
 
-/// Anything on the way that is no table is replaced by one.
+/// Any non-table along the path is replaced by a table.
 fn set(table: &mut Table, path: &[&str], value: Node) {
     let [key, rest @ ..] = path else { return };
     if rest.is_empty() {

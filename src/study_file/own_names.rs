@@ -1,5 +1,5 @@
-//! The names in the search space of users' code: nested groups become dotted names, and `family`
-//! makes room for the setting of that name.
+//! Normalises the search space of user code: nested groups become dotted names, and a user's
+//! `family` parameter is renamed to avoid the built-in setting.
 
 use super::node::{Content, Node, Table};
 use super::overrides::{SPACE, inner, inner_mut};
@@ -8,7 +8,8 @@ use wallaby_core::models::FAMILY;
 use wallaby_programs::{NESTED, stored_name};
 use wallaby_train::Declared;
 
-/// A table of such keys alone is meant as one hyperparameter, perhaps in another library's words.
+/// A table with only these keys is one hyperparameter's domain, perhaps in another library's
+/// syntax.
 const OF_DOMAINS: [&str; 18] = [
     "scale",
     "step",

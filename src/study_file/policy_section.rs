@@ -1,4 +1,4 @@
-//! `search.policy`: a word, or a table of a name and settings.
+//! `search.policy`: a name, or a table with a name and settings.
 
 use super::field::{Field, Words};
 use super::node::Content;
@@ -9,8 +9,8 @@ use std::ops::RangeInclusive;
 use wallaby_core::policy::Halving;
 use wallaby_core::spec::{COHORT, ETA, Explore, MIN_TRIALS, PolicyKind};
 
-/// The words for policies, with the settings they have if nothing is said. Those that are 0 here
-/// follow from the budget.
+/// The policies by name, with their default settings. Settings that are 0 here are derived from the
+/// budget.
 const POLICIES: &Words<PolicyKind> = &[
     ("none", PolicyKind::None),
     ("median", PolicyKind::Median { grace_epochs: 1, min_trials: 5 }),
@@ -21,17 +21,17 @@ const POLICIES: &Words<PolicyKind> = &[
     ("pb2", PolicyKind::Population { size: 0, interval: 0, explore: Explore::Bandit }),
 ];
 
-/// How many comparisons a population has at least, as far as its epochs allow.
+/// The default number of exploit/explore rounds of a population, if there are enough epochs.
 const COMPARISONS: u32 = 10;
 
-/// What decides with the policy.
+/// The parts of the budget that a policy's settings depend on.
 #[derive(Clone, Copy)]
 pub(super) struct Extent {
     pub(super) trials: Option<u32>,
     pub(super) epochs: u32,
 }
 
-/// The policy in `field`; none waits for more epochs than a trial has.
+/// Parses the policy in `field`. No setting may exceed a trial's epochs.
 pub(super) fn check(field: &Field<'_>, extent: Extent, report: &mut Report) -> Option<PolicyKind> {
     let section = match &field.node.content {
         Content::Table(_) => Some(Section::inside(field, report)),
@@ -95,7 +95,7 @@ fn usual_interval(epochs: u32) -> u32 {
     epochs.div_ceil(COMPARISONS)
 }
 
-/// The word for a policy, and its settings as the file gives them.
+/// A policy's name and settings, as a study file spells them.
 pub(crate) fn words(policy: PolicyKind) -> (&'static str, Vec<(&'static str, u32)>) {
     match policy {
         PolicyKind::None => ("none", vec![]),
@@ -118,7 +118,7 @@ pub(crate) fn words(policy: PolicyKind) -> (&'static str, Vec<(&'static str, u32
     }
 }
 
-/// The table of a policy, without the settings that follow from the epochs of a trial.
+/// A policy as a table, without the settings that are derived from the epoch budget.
 pub(super) fn canonical(policy: PolicyKind, epochs: u32) -> Json {
     let (name, settings) = words(policy);
     let follows = |(key, value): &(&'static str, u32)| match policy {

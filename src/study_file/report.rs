@@ -1,14 +1,14 @@
-//! Collects the mistakes of one check. Decides nothing about what is one.
+//! Collects the errors found while validating a file.
 
 use super::field::Field;
 use super::mistake::{Mistake, Mistakes};
 use super::node::Origin;
 use super::section::Sections;
 
-/// The mistakes found so far.
+/// The errors found so far.
 pub(crate) struct Report {
     file: String,
-    /// What the file may say, for hints about keys in the wrong place.
+    /// The valid sections and keys, for hints about misplaced keys.
     pub(crate) sections: Sections,
     mistakes: Vec<Mistake>,
 }
@@ -18,7 +18,7 @@ impl Report {
         Self { file: file.to_owned(), sections, mistakes: Vec::new() }
     }
 
-    /// Adds a mistake about `key`.
+    /// Adds an error about `key`.
     pub(crate) fn add(
         &mut self,
         origin: Origin,
@@ -51,12 +51,12 @@ impl Report {
         self.mistakes.last_mut().expect("one was just added").is_about_key = true;
     }
 
-    /// `checked`, if there is no mistake.
+    /// Returns `checked` if there were no errors.
     pub(crate) fn finish<T>(self, checked: T) -> Result<T, Mistakes> {
         if self.mistakes.is_empty() { Ok(checked) } else { Err(self.into_mistakes()) }
     }
 
-    /// The mistakes in the order of their lines.
+    /// The errors in line order.
     pub(crate) fn into_mistakes(mut self) -> Mistakes {
         let line = |it: &Mistake| it.line().map_or(it.origin, |line| Origin::Line(line, 0));
         self.mistakes.sort_by(|a, b| (line(a), &a.key).cmp(&(line(b), &b.key)));

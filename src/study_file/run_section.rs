@@ -1,4 +1,4 @@
-//! `[run]`: how this machine computes the study. Only `order` and `numerics` have a say in the result.
+//! `[run]`: how this machine runs the study. Only `order` and `numerics` affect the result.
 
 use super::field::{Field, Words};
 use super::memory_size::bytes_of;
@@ -10,7 +10,7 @@ use wallaby_train::DeviceKind;
 
 const SLOTS_MAX: u32 = 1024;
 
-/// The words for devices; `auto` is the best that there is.
+/// The device names. `auto` picks the best available.
 pub(crate) const DEVICES: &Words<Option<DeviceKind>> = &[
     ("auto", None),
     ("cpu", Some(DeviceKind::Cpu)),
@@ -18,7 +18,7 @@ pub(crate) const DEVICES: &Words<Option<DeviceKind>> = &[
     ("cuda", Some(DeviceKind::Cuda)),
 ];
 
-/// The words for visit orders.
+/// The names of the partition visit orders.
 pub(super) const ORDERS: &Words<Order> = &[("rotation", Order::Rotation), ("free", Order::Free)];
 
 /// The values of `numerics`: whether a study mixes classes.
@@ -27,21 +27,21 @@ const NUMERICS: &Words<bool> = &[("uniform", false), ("mixed", true)];
 /// How a study is run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunSection {
-    /// Units that run at once; `None` for the number of cores or of cards.
+    /// Concurrent units; `None` for the number of cores or GPUs.
     pub slots: Option<u32>,
-    /// What computes them; `None` for the best that there is.
+    /// `None` for the best available device.
     pub device: Option<DeviceKind>,
-    /// In which order a trial meets the partitions.
+    /// The order in which a trial visits the partitions.
     pub order: Order,
     /// Whether built-in models run on nodes of every numerics class.
     pub mixed_numerics: bool,
     /// Whether slow units get backup attempts on other nodes.
     pub speculative: bool,
-    /// Bytes of memory that the run may take; `None` for what the system grants.
+    /// The memory budget in bytes; `None` for the system's limit.
     pub memory: Option<u64>,
-    /// Whether TensorBoard gets files.
+    /// Whether to write TensorBoard event files.
     pub tensorboard: bool,
-    /// Who is told of its end.
+    /// The URL to notify when the study ends.
     pub webhook: Option<String>,
 }
 

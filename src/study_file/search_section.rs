@@ -1,4 +1,4 @@
-//! `[search]`: sampler, policy, what decisions rest on, the space and what else is known of it.
+//! `[search]`: the sampler, policy, lag, search space, initial configurations and prior results.
 
 use super::constraints;
 use super::domains;
@@ -18,7 +18,7 @@ use wallaby_core::spec::{Budget, CONCURRENCY, EPOCHS, PolicyKind, SamplerKind, S
 use wallaby_core::value::Config;
 use wallaby_programs::{RESUMES, own_name, stored_name};
 
-/// The words for samplers; `auto` chooses one.
+/// The sampler names. `auto` chooses one.
 pub(super) const SAMPLERS: &Words<Option<SamplerKind>> = &[
     ("auto", None),
     ("grid", Some(SamplerKind::Grid)),
@@ -30,12 +30,12 @@ pub(super) const SAMPLERS: &Words<Option<SamplerKind>> = &[
     ("nsga2", Some(SamplerKind::Nsga2)),
 ];
 
-/// The sampler alone: the budget depends on it. `None` if one is to be chosen.
+/// Parses the sampler first, because the budget depends on it. `None` means `auto`.
 pub(super) fn sampler(section: &Section<'_>, report: &mut Report) -> Option<SamplerKind> {
     section.get("sampler").and_then(|field| field.word(SAMPLERS, report)).flatten()
 }
 
-/// The rest of the section.
+/// Validates the rest of the section.
 pub(super) fn check(
     section: &Section<'_>,
     (sampler, is_dynamic): (Option<SamplerKind>, bool),
@@ -54,7 +54,7 @@ pub(super) fn check(
     };
     if let Some(field) = section.get("constraints").filter(|_| !is_dynamic) {
         let names = model.parameters.iter().flatten().map(|parameter| parameter.name);
-        // A program has parameters that nobody has declared.
+        // A program's parameters are undeclared, so they come from the space.
         let names = names.chain(space.domains.keys().map(String::as_str));
         let names: Vec<&str> = names.collect();
         space.constraints =
@@ -107,7 +107,7 @@ pub(super) fn check(
     search
 }
 
-/// What is searched if nothing is said: what the families suggest, except what is fixed.
+/// The default space: the families' suggested ranges, minus the fixed parameters.
 fn usual_space(model: &ModelSection<'_>) -> Space {
     let mut space = default_space(model.parameters.as_deref().unwrap_or_default());
     space.domains.retain(|name, _| !model.fixed.contains_key(name));
@@ -124,7 +124,7 @@ fn is_names(field: &Field<'_>, report: &mut Report) -> bool {
     is_valid
 }
 
-/// The hyperparameters of user code that a population leaves as they are.
+/// The hyperparameters of user code that PBT or PB2 must not mutate.
 fn immutable(
     section: &Section<'_>,
     policy: &Field<'_>,
@@ -172,7 +172,7 @@ fn shaping(model: &ModelSection<'_>, space: &Space) -> BTreeSet<String> {
     names.filter(|name| space.domains.contains_key(name)).collect()
 }
 
-/// Runs and tables of trials, found from the `folder` of the file and then from everywhere.
+/// The absolute paths of `search.known`, resolved against the study file's `folder`.
 pub(super) fn known(section: &Section<'_>, folder: &str, report: &mut Report) -> Vec<String> {
     let Some(field) = section.get("known") else { return Vec::new() };
     let path = |item: Field<'_>| {
@@ -183,7 +183,7 @@ pub(super) fn known(section: &Section<'_>, folder: &str, report: &mut Report) ->
     field.items().filter_map(path).collect()
 }
 
-/// Configurations to begin with, each a table of some parameters.
+/// `search.first`: the initial configurations, each a table of some parameters.
 fn first(
     field: &Field<'_>,
     model: &ModelSection<'_>,
@@ -198,7 +198,7 @@ fn first(
     field.items().map(config).collect()
 }
 
-/// What a program is given is what is searched, and nothing else: other settings say what runs.
+/// For a program, only searched parameters are allowed. Its other settings define what runs.
 fn config_of_program(field: &Field<'_>, space: Option<&Space>, report: &mut Report) -> Config {
     let section = Section::inside(field, report);
     let mut config = Config::new();

@@ -1,4 +1,4 @@
-//! A table of the file: hands out its fields, and reports keys that it does not have.
+//! One table of the file: gives access to its fields, and reports unknown keys.
 
 use super::field::Field;
 use super::node::{Content, Node, Origin, Table};
@@ -8,10 +8,10 @@ use crate::format::nearest;
 
 static EMPTY: Table = Table::new();
 
-/// The sections of a file; of each key its name and what it is for.
+/// A file's sections, each with its keys and their descriptions.
 pub type Sections = &'static [(&'static str, &'static [(&'static str, &'static str)])];
 
-/// Those of a study file. `model` and `search.space` take the names of parameters besides.
+/// The sections of a study file. `model` and `search.space` also accept parameter names.
 pub const SECTIONS: Sections = &[
     (
         "study",
@@ -266,17 +266,17 @@ pub const SECTIONS: Sections = &[
     ),
 ];
 
-/// A table under its dotted key; an absent or a wrong one reads as empty.
+/// A table with its dotted key. A missing or invalid table reads as empty.
 pub(crate) struct Section<'a> {
     pub(crate) key: String,
     origin: Origin,
     pub(crate) table: &'a Table,
-    /// The table itself has been reported: that its keys are missing is no news.
+    /// The table itself was reported as invalid, so its missing keys are not reported.
     broken: bool,
 }
 
 impl<'a> Section<'a> {
-    /// The section `name` of the file.
+    /// The top-level section `name`.
     pub(crate) fn of(root: &'a Table, name: &str, report: &mut Report) -> Self {
         match root.get(name) {
             Some(node) => Self::inside(&Field { key: name.to_owned(), node }, report),
@@ -287,7 +287,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// The table that `field` should be.
+    /// The table in `field`. Reports an error if it is not a table.
     pub(crate) fn inside(field: &Field<'a>, report: &mut Report) -> Self {
         let (key, origin) = (field.key.clone(), field.node.origin);
         match &field.node.content {
@@ -299,12 +299,11 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// The value of `key`, if it is given.
     pub(crate) fn get(&self, key: &str) -> Option<Field<'a>> {
         self.table.get(key).map(|node| self.field(key, node))
     }
 
-    /// The value of `key`; reported if it is not given.
+    /// The value of `key`. Reports an error if it is missing.
     pub(crate) fn require(
         &self,
         key: &str,
@@ -319,7 +318,6 @@ impl<'a> Section<'a> {
         field
     }
 
-    /// All keys with their values.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (&'a str, Field<'a>)> {
         self.table.iter().map(|(key, node)| (key.as_str(), self.field(key, node)))
     }
@@ -331,7 +329,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Reports every key that this section of the file does not have.
+    /// Reports every key that is not declared for this section.
     pub(crate) fn refuse_unknown(&self, report: &mut Report) {
         let section = report.sections.iter().find(|(name, _)| *name == self.key);
         let keys = section.into_iter().flat_map(|(_, keys)| *keys).map(|(key, _)| *key);
@@ -343,7 +341,7 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Reports every key of the file that is no section.
+/// Reports every top-level key that is not a section.
 pub(crate) fn refuse_other_sections(root: &Table, report: &mut Report) {
     let known: Vec<&str> = report.sections.iter().map(|(name, _)| *name).collect();
     for (key, node) in root.iter().filter(|(key, _)| !known.contains(&key.as_str())) {
@@ -351,7 +349,7 @@ pub(crate) fn refuse_other_sections(root: &Table, report: &mut Report) {
     }
 }
 
-/// Reports `key` as unknown, with the known key or the section that was likely meant.
+/// Reports `key` as unknown, and suggests a similar key or the section that has it.
 pub(crate) fn refuse(key: &str, field: &Field<'_>, known: &[&str], report: &mut Report) {
     let is_in_file = |name: &&str| {
         name.split_once('.')
@@ -367,7 +365,7 @@ pub(crate) fn refuse(key: &str, field: &Field<'_>, known: &[&str], report: &mut 
     report.add_about_key(field, problem, hint);
 }
 
-/// Where a key of that very name belongs.
+/// The dotted key in the section that declares exactly this name.
 fn home_of(key: &str, sections: Sections) -> Option<String> {
     let home = sections.iter().find(|(_, keys)| keys.iter().any(|(name, _)| *name == key));
     home.map(|(section, _)| format!("{section}.{key}"))

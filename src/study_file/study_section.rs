@@ -6,7 +6,8 @@ use super::report::Report;
 use super::section::Section;
 use wallaby_core::spec::{NAME_MAX, is_name};
 
-/// Name and seed; without a name the study is called after its data, or after the file.
+/// The name and the seed. The name defaults to that of `data`: the data's path, or the study
+/// file's.
 pub(super) fn check(root: &Table, data: &str, report: &mut Report) -> (String, u64) {
     let section = Section::of(root, "study", report);
     section.refuse_unknown(report);

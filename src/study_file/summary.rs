@@ -1,4 +1,4 @@
-//! What a study searches and how, in a line, in the words of its file.
+//! A one-line summary of a study's search, in the study file's terms.
 
 use super::field::word_for;
 use super::objective_section::DIRECTIONS;
@@ -6,7 +6,7 @@ use super::policy_section;
 use super::search_section::SAMPLERS;
 use wallaby_core::spec::Spec;
 
-/// Who proposes, who stops early, and what is best, in a line.
+/// The sampler, policy and objectives in one line.
 pub(crate) fn search_words(spec: &Spec) -> String {
     let (policy, settings) = policy_section::words(spec.search.policy);
     let settings = settings.into_iter().map(|(name, value)| format!(" {name} {value}"));

@@ -1,6 +1,7 @@
 //! The names that other libraries use for our keys and values, for "did you mean".
 
-/// Usual names, and ours for them. A bare name is a model parameter or a value.
+/// Other libraries' names, and Wallaby's for them. An undotted name is a model parameter or a
+/// value.
 const SYNONYMS: &[(&str, &str)] = &[
     ("exclude drop drop_columns ignore ignore_columns", "data.leave_out"),
     ("label labels y target_column", "data.target"),
@@ -62,7 +63,7 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("xgboost lightgbm gbdt gbm", "trees"),
 ];
 
-/// Our name for `name`: one of `known`, or else a key of another section.
+/// Wallaby's name for `name`: one of `known`, or else a key of another section.
 pub(super) fn ours<'a>(
     name: &str,
     known: impl Iterator<Item = &'a str> + Clone,

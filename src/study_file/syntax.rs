@@ -1,9 +1,8 @@
-//! Words for an error of syntax: the line that is wrong, what is wrong with it, what was expected.
+//! Formats syntax errors: the offending line, the problem, and what was expected.
 
-/// How much of a line is shown.
 const SHOWN: usize = 60;
 
-/// The line at byte `place` of a text, and what is wrong there.
+/// The message for a syntax error at byte `place` of `text`.
 pub(super) fn explained(text: &str, place: usize, message: &str, expected: &str) -> String {
     let start = text.get(..place).unwrap_or(text).rfind('\n').map_or(0, |at| at + 1);
     let line = text[start..].lines().next().unwrap_or_default().trim();

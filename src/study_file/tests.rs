@@ -1,4 +1,4 @@
-//! The study file as its users meet it: whole texts in, studies or messages out.
+//! Black-box tests of study files: text in, a study or error messages out.
 
 mod effective;
 mod mistakes;
@@ -9,7 +9,7 @@ use wallaby_core::parameter::{Accepts, Parameter};
 use wallaby_core::value::Value;
 use wallaby_train::Declared;
 
-/// A study without mistakes, one key a line.
+/// A valid study, with one key per line.
 const STUDY: &str = "\
 [study]
 name = \"digits\"

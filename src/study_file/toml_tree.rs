@@ -1,4 +1,4 @@
-//! TOML text to the tree of the checker. Knows the syntax, never the keys.
+//! Parses TOML into the tree that is validated. Checks syntax only.
 
 use super::line_index::LineIndex;
 use super::node::{Content, Node, Origin, Table};
@@ -7,7 +7,7 @@ use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeInteger, DeString, DeTable, DeValue};
 
-/// The tree of a whole document, or the place and the words of its first syntax error.
+/// Parses a document, or returns the position and message of its first syntax error.
 pub(crate) fn parse(text: &str) -> Result<Node, (Origin, String)> {
     let lines = LineIndex::of(text);
     let document = DeTable::parse(text).map_err(|error| {
@@ -18,7 +18,6 @@ pub(crate) fn parse(text: &str) -> Result<Node, (Origin, String)> {
     Ok(Node { origin: Origin::File, content })
 }
 
-/// Whether a text is a document.
 pub(super) fn is_toml(text: &str) -> bool {
     DeTable::parse(text).is_ok()
 }
@@ -34,7 +33,7 @@ fn explained(text: &str, lines: &LineIndex, span: Range<usize>, message: &str) -
     syntax::explained(text, span.start, message, expected)
 }
 
-/// Names the key at `span`, and where it was given first, as far as the lines before tell.
+/// The message for the duplicate key at `span`, with its first line if the preceding text shows it.
 fn given_twice(text: &str, lines: &LineIndex, span: Range<usize>) -> String {
     let key = text.get(span.clone()).unwrap_or_default().trim_matches(['"', '\'']);
     let before = text.get(..span.start).and_then(|before| before.rfind('\n'));
@@ -45,7 +44,7 @@ fn given_twice(text: &str, lines: &LineIndex, span: Range<usize>) -> String {
     format!("key {key:?} is given twice{first}; expected it once")
 }
 
-/// Where a key of this name stands last.
+/// The byte offset of the last key called `name`, at any depth.
 fn last_place(table: &DeTable<'_>, name: &str) -> Option<usize> {
     let place = |(key, value): (&Spanned<_>, &Spanned<DeValue<'_>>)| {
         let key: &Spanned<DeString<'_>> = key;
@@ -58,7 +57,7 @@ fn last_place(table: &DeTable<'_>, name: &str) -> Option<usize> {
     table.iter().filter_map(place).max()
 }
 
-/// A single value from the command line: TOML if it is TOML, else the text itself.
+/// Parses a command-line value as TOML, falling back to a plain string.
 pub(crate) fn parse_override(text: &str) -> Node {
     let value = DeValue::parse(text).ok().map(Spanned::into_inner);
     let content = match value {
@@ -93,7 +92,7 @@ fn content(value: &DeValue<'_>, origin: &dyn Fn(usize) -> Origin) -> Content {
     }
 }
 
-/// A number past 128 bits becomes the largest of its sign, which no key accepts either.
+/// Saturates at the bounds of `i128`, which no key accepts either.
 fn whole(number: &DeInteger<'_>) -> Content {
     let past = if number.as_str().starts_with('-') { i128::MIN } else { i128::MAX };
     Content::Int(i128::from_str_radix(number.as_str(), number.radix()).unwrap_or(past))

@@ -1,22 +1,21 @@
-//! Starts this program anew in place of itself: the only way to get rid of threads whose units hang, and
-//! the simplest way to become another node.
+//! Re-executes this program. That is the only way to get rid of threads stuck in hung units, and
+//! the simplest way to restart as another node.
 
 use crate::error::Error;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// This program, also if another version has taken its place meanwhile.
+/// The path of the running executable, even if an upgrade has replaced the file.
 ///
 /// # Errors
-/// What the system says.
+/// An I/O error.
 pub(crate) fn this_program() -> std::io::Result<PathBuf> {
     let path = std::env::current_exe()?;
     let running = PathBuf::from("/proc/self/exe");
     Ok(if !path.exists() && running.exists() { running } else { path })
 }
 
-/// Replaces this process by one of the same program with these arguments; returns only if that
-/// fails.
+/// Replaces this process with the same executable and these arguments. Returns only on failure.
 #[cfg(unix)]
 pub(crate) fn start(arguments: impl IntoIterator<Item = OsString>) -> Error {
     use std::os::unix::process::CommandExt;
@@ -26,7 +25,7 @@ pub(crate) fn start(arguments: impl IntoIterator<Item = OsString>) -> Error {
     Error::Unexpected(format!("the program must restart, and cannot: {why}"))
 }
 
-/// Other systems cannot replace a process: somebody has to start it.
+/// Other systems have no `exec`, so the user must restart the program.
 #[cfg(not(unix))]
 pub(crate) fn start(_: impl IntoIterator<Item = OsString>) -> Error {
     Error::Unexpected("only a new process can continue: start the program again".to_owned())

@@ -1,19 +1,18 @@
-//! A folder for what is needed for a moment, removed with everything in it when it is dropped.
+//! Temporary folders that are deleted on drop, or by a later process after a crash.
 
 use crate::error::Error;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-/// How often a removal is tried that finds new files in its way.
+/// Attempts to delete a folder in which new files keep appearing.
 const TRIES_MAX: usize = 10;
 
-/// How the names of such folders begin.
 const PREFIX: &str = ".wallaby-";
 
-/// A file in each of them that is locked as long as it is used.
+/// A file in each folder that stays locked while the folder is in use.
 const LOCK: &str = "lock";
 
-/// A folder of this process alone.
+/// A temporary folder that is private to this process.
 #[derive(Debug)]
 pub(crate) struct Scratch {
     path: PathBuf,
@@ -21,10 +20,10 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    /// A new folder in `parent`, where the folders of processes go that did not live to do it.
+    /// Creates a folder in `parent`, and deletes any that dead processes left there.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub(crate) fn new(parent: &Path) -> Result<Self, Error> {
         let refused = |source| Error::file(parent, source);
         std::fs::create_dir_all(parent).map_err(refused)?;
@@ -34,27 +33,26 @@ impl Scratch {
                 tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent).map_err(refused)?;
             let path = folder.path().join(LOCK);
             let lock = File::create(&path).map_err(refused)?;
-            // Where files cannot be locked, no other process takes the folder for a left one either.
+            // Without lock support, other processes cannot mistake the folder for a stale one
+            // either.
             let _ = lock.lock();
-            // Before the lock was held, another process may have taken the folder for a left one.
+            // Another process may have deleted the folder as stale before the lock was taken.
             if path.exists() {
                 return Ok(Self { path: folder.keep(), _lock: lock });
             }
         }
     }
 
-    /// The folder.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// A path in it.
     pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 }
 
-/// Removes the folders whose lock nobody holds any more.
+/// Deletes the folders whose lock is no longer held.
 fn remove_left_over(parent: &Path) {
     for entry in std::fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_ours = entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX));
@@ -70,7 +68,7 @@ fn remove_left_over(parent: &Path) {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // Who was writing into it a moment ago may be in the way; nobody is left to be told.
+        // A concurrent writer can make removal fail, so retry. A final error cannot be reported.
         let is_gone = || std::fs::remove_dir_all(&self.path).is_ok() || !self.path.exists();
         let _ = (0..TRIES_MAX).any(|_| is_gone());
     }

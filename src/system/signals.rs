@@ -1,9 +1,8 @@
-//! Ctrl-C and requests to terminate, as something to wait for. A hang-up is left to the system, so
-//! that `nohup` works.
+//! Awaitable Ctrl-C and SIGTERM. SIGHUP keeps its default handling, so that `nohup` works.
 
 use std::io;
 
-/// The signals of this process from [`Signals::listen`] on: none is lost between two.
+/// The signals received since [`Signals::listen`]. None is lost between waits.
 #[cfg(unix)]
 pub(crate) struct Signals {
     interrupt: tokio::signal::unix::Signal,
@@ -12,17 +11,18 @@ pub(crate) struct Signals {
 
 #[cfg(unix)]
 impl Signals {
-    /// From now on the process does not end by them.
+    /// Installs the handlers, after which these signals no longer terminate the process.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub(crate) fn listen() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
         let (interrupt, terminate) = (SignalKind::interrupt(), SignalKind::terminate());
         Ok(Self { interrupt: signal(interrupt)?, terminate: signal(terminate)? })
     }
 
-    /// The same; the handler itself also tells `machine` of SIGTERM, before a program's exit is seen.
+    /// Like [`Signals::listen`]. The handler also flags SIGTERM to `machine`, before any program's
+    /// exit is observed.
     pub(crate) fn listen_for(machine: Option<&wallaby_programs::Machine>) -> io::Result<Self> {
         let signals = Self::listen()?;
         if let Some(machine) = machine {
@@ -31,7 +31,7 @@ impl Signals {
         Ok(signals)
     }
 
-    /// Waits for the next.
+    /// Waits for the next signal.
     pub(crate) async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
@@ -40,21 +40,21 @@ impl Signals {
     }
 }
 
-/// The signals of this process from [`Signals::listen`] on: none is lost between two.
+/// The signals received since [`Signals::listen`]. None is lost between waits.
 #[cfg(windows)]
 pub(crate) struct Signals(tokio::signal::windows::CtrlC);
 
 #[cfg(windows)]
 impl Signals {
-    /// From now on the process does not end by them.
+    /// Installs the handler, after which Ctrl-C no longer terminates the process.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub(crate) fn listen() -> io::Result<Self> {
         tokio::signal::windows::ctrl_c().map(Self)
     }
 
-    /// Waits for the next.
+    /// Waits for the next signal.
     pub(crate) async fn next(&mut self) {
         self.0.recv().await;
     }

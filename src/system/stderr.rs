@@ -3,7 +3,7 @@
 /// Starts each line.
 pub(crate) const PREFIX: &str = "wallaby: ";
 
-/// Writes an error or a warning, each line with the program's name.
+/// Writes an error or a warning, prefixing each line with the program's name.
 pub(crate) fn report(text: &str) {
     use std::io::Write;
     let mut out = std::io::stderr().lock();

@@ -6,11 +6,11 @@ use std::io::{ErrorKind, Write};
 use std::path::Path;
 use wallaby_util::atomic_file::{self, Access};
 
-/// Writes what a user asked for to where the user wants it: a link is followed, and what is
-/// no file, such as `/dev/stdout`, is written to as it is.
+/// Writes to a path that the user chose. Follows symlinks, and writes directly to special files
+/// such as `/dev/stdout`.
 ///
 /// # Errors
-/// In words for the flag `--out`.
+/// An I/O error, with a message that refers to `--out`.
 pub(crate) fn write_out(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let write = |path: &Path| atomic_file::write(path, bytes, Access::Umask);
     let written = match fs::metadata(path) {

@@ -1,6 +1,6 @@
-//! The form of event files: records with checksums, each a message in the encoding of protocol buffers.
+//! TensorBoard's event file format: protobuf messages in checksummed TFRecord frames.
 
-/// A message that is being put together; a field has a number.
+/// A minimal protobuf encoder.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Message(Vec<u8>);
 
@@ -51,7 +51,7 @@ impl Message {
         self.bytes(field, &value.0)
     }
 
-    /// As a record of a file.
+    /// Frames the message as a TFRecord.
     pub(super) fn record(&self) -> Vec<u8> {
         let length = (self.0.len() as u64).to_le_bytes();
         let checksums = [checksum(&length), checksum(&self.0)];
@@ -59,7 +59,7 @@ impl Message {
     }
 }
 
-/// CRC-32C, changed so that files in files keep good checksums.
+/// TFRecord's masked CRC-32C. Masking keeps it robust for data that itself contains CRCs.
 fn checksum(bytes: &[u8]) -> [u8; 4] {
     crc32c::crc32c(bytes).rotate_right(15).wrapping_add(0xa282_ead8).to_le_bytes()
 }

@@ -20,13 +20,13 @@ use wallaby_core::study::{Phase, Study};
 use wallaby_core::value::Config;
 use wallaby_train::program::is_about_program;
 
-/// The variable that names the server, as for MLflow's own clients.
+/// The environment variable with the server's URL, as for MLflow's own clients.
 pub(crate) const TRACKING_URI: &str = "MLFLOW_TRACKING_URI";
 
-/// How long the end of a study waits for the server.
+/// How long to wait for pending updates when the study ends.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long to leave a server alone after the client's own retries have failed.
+/// The backoff after the HTTP client's own retries have failed.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Warnings, or the first failure.
@@ -54,7 +54,7 @@ impl Event {
     }
 }
 
-/// See the module.
+/// A handle to the thread that logs a study to MLflow.
 pub(crate) struct Mlflow {
     events: Sender<Event>,
     /// Dropped when the study stops, which ends the wait for a server that is down.
@@ -66,7 +66,8 @@ pub(crate) struct Mlflow {
 pub(crate) struct Listener(Sender<Event>);
 
 impl Mlflow {
-    /// Starts the thread for a study whose run has this name. It knows no records yet.
+    /// Starts the thread, with `name` as the parent run's name. Records arrive through
+    /// [`Mlflow::listener`].
     pub(crate) fn start(url: &str, name: &str, study: &Study) -> Self {
         let ((events, queue), (running, stopped), (done, outcome)) =
             (channel(), channel(), channel());
@@ -86,7 +87,8 @@ impl Mlflow {
         Listener(self.events.clone())
     }
 
-    /// Logs the result and the best model, and waits for the queue. All listeners must be gone.
+    /// Logs the result and the best model, and waits for the queue to drain. All listeners must
+    /// have been dropped.
     pub(crate) fn finish(
         self,
         study: &Study,
@@ -103,7 +105,7 @@ impl Mlflow {
             Some(Event::Model { folder: folder.join(BEST), at }),
             matches!(study.phase, Phase::Ended(_)).then_some(Event::Finished { at }),
         ];
-        // A thread that has given up says why below.
+        // If the thread has exited, its error is received below.
         last.into_iter().flatten().for_each(|event| drop(self.events.send(event)));
         drop((self.events, self.running));
         self.outcome.recv_timeout(timeout).unwrap_or_else(|_| {
@@ -129,7 +131,7 @@ impl Export {
             ));
         }
         let (server, mut events) = (Server::at(&self.url), queue.iter().peekable());
-        // The start time tells this run from others of the same study.
+        // The start time distinguishes this run from others of the same study.
         let Some(started) = events.peek().map(Event::at) else { return Ok(Vec::new()) };
         let identity = format!("{:.16}-{started}", self.fingerprint);
         let open = || Runs::open(&server, &self.experiment, &self.name, identity.clone(), started);
@@ -199,7 +201,7 @@ impl Progress for Listener {
                 Event::Validated { trial, epoch, metrics: metrics.collect(), at }
             }
         };
-        // A server that is gone does not concern the study.
+        // A failed exporter must not affect the study.
         let _ = self.0.send(event);
     }
 }

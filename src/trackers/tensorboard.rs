@@ -14,14 +14,14 @@ use wallaby_core::space::Domain;
 use wallaby_core::study::Study;
 use wallaby_core::value::Value;
 
-/// TensorBoard knows its files by this beginning, and reads those of a folder in the order of their names.
+/// TensorBoard recognises event files by this prefix, and reads a folder's files in name order.
 const FILE: &str = "events.out.tfevents";
 
-/// How a trial ended, as the table of configurations has it.
+/// The HParams plugin's session statuses.
 const SUCCESS: u64 = 1;
 const FAILURE: u64 = 2;
 
-/// What a parameter holds.
+/// The HParams plugin's data types.
 const TEXT: u64 = 1;
 const FLAG: u64 = 2;
 const NUMBER: u64 = 3;
@@ -45,18 +45,19 @@ fn kind_of(value: &Value) -> u64 {
     }
 }
 
-/// See the module.
+/// Writes a study's progress as TensorBoard event files.
 pub(crate) struct TensorBoard {
     folder: PathBuf,
-    /// A TensorBoard that is open goes on to read a file that is gone, until there is a newer one.
+    /// A new name on each start, because a running TensorBoard keeps reading a deleted file until a
+    /// newer one appears.
     file: String,
 }
 
 impl TensorBoard {
-    /// Writes what a journal holds, and goes on from there.
+    /// Rewrites the event files from `entries`, and then appends new records.
     ///
     /// # Errors
-    /// The folder cannot be written to.
+    /// The folder is not writable.
     pub(crate) fn open(
         folder: &Path,
         study: &Study,
@@ -77,7 +78,7 @@ impl TensorBoard {
         Ok(board)
     }
 
-    /// The journal has it all; the files are written anew when the study goes on.
+    /// Errors are ignored: the files are rewritten from the journal when the study resumes.
     fn write(&self, trial: u32, bytes: &[u8]) {
         let folder = self.folder.join(format!("trial-{trial}"));
         let file = || {
@@ -92,7 +93,7 @@ impl TensorBoard {
     }
 }
 
-/// Removes the files that were written here before, and nothing else.
+/// Deletes only the event files that Wallaby wrote here earlier.
 fn remove_old(folder: &Path) -> std::io::Result<()> {
     let is_ours = |path: &Path| {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
@@ -146,21 +147,21 @@ fn version(now: Moment) -> Vec<u8> {
     Message::default().double(1, seconds(now)).text(3, "brain.Event:2").record()
 }
 
-/// An event with these values.
+/// A summary event for step `epoch`.
 fn at(now: Moment, epoch: u32, values: Message) -> Vec<u8> {
     Message::default().double(1, seconds(now)).whole(2, epoch.into()).message(5, values).record()
 }
 
-/// A value for the table of configurations, as its plugin wants it.
+/// A summary that carries `content` for the HParams plugin.
 fn hyperparameters(name: &str, content: Message) -> Message {
     let plugin = Message::default().text(1, "hparams").message(2, content);
-    // It has no value but its content; a tensor must be there all the same.
+    // The data is all in the plugin metadata, but a tensor is still required.
     let nothing = Message::default().whole(1, 1).message(2, Message::default()).float(5, 0.0);
     let value = Message::default().text(1, &format!("_hparams_/{name}")).message(8, nothing);
     Message::default().message(1, value.message(9, Message::default().message(1, plugin)))
 }
 
-/// What trials are compared by: the parameters that are searched, and metrics.
+/// The HParams experiment: the searched parameters and the metrics.
 fn columns(study: &Study, metrics: &[&str]) -> Message {
     let parameters = study.creation.spec.search.space.domains.iter();
     let parameters = parameters.fold(Message::default(), |all, (name, domain)| {
@@ -171,7 +172,7 @@ fn columns(study: &Study, metrics: &[&str]) -> Message {
     })
 }
 
-/// The configuration of a trial.
+/// The HParams session start: a trial's configuration.
 fn begun(config: Vec<(&String, &Value, u64)>, now: Moment) -> Message {
     let pairs = config.into_iter().fold(Message::default(), |pairs, (name, value, kind)| {
         let value = match value {

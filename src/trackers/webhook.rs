@@ -10,10 +10,11 @@ use wallaby_http::{Payload, Request};
 /// Discord rejects messages of more than 2,000 characters.
 const CHAT_TEXT_MAX: usize = 1_900;
 
-/// Sends what became of a run, or of a study of a cluster.
+/// Posts the outcome of a local run or a cluster study.
 ///
 /// # Errors
-/// Why it has not heard of it. Neither the address nor what it says is in there: both can be secret.
+/// Why delivery failed. The message contains neither the URL nor the response, since both can be
+/// secret.
 pub(crate) fn tell(address: &str, run: &str, study: &Result<Study, Error>) -> Result<(), String> {
     let (state, why) = match study {
         Err(error) => ("failed", Some(error.to_string())),
@@ -47,7 +48,8 @@ pub(crate) fn tell(address: &str, run: &str, study: &Result<Study, Error>) -> Re
     request.bytes().map(drop).map_err(|error| error.to_string())
 }
 
-/// Adapts the general `event` to the chat service whose URL this is. Users' text mentions no one.
+/// Adapts the generic `event` to the chat service that `url` belongs to. Escapes the text, so that
+/// it cannot trigger mentions.
 fn for_service(url: &str, text: &str, mut event: Json) -> Json {
     let url = wallaby_http::redacted(url);
     let has = |parts: &[&str]| parts.iter().any(|part| url.contains(part));

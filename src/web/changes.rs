@@ -30,7 +30,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Streams {
     /// True once the server shuts down.
     ended: watch::Sender<bool>,
-    /// The latest poll of everything: however many pages listen, the cluster is asked once.
+    /// The latest version of all studies, shared so that the cluster is polled once for all pages.
     latest: Arc<Mutex<Option<(Instant, String)>>>,
 }
 

@@ -1,4 +1,4 @@
-//! Files that a browser sends, as data for a study.
+//! Data files uploaded from a browser.
 
 use super::Site;
 use super::problem::Problem;
@@ -19,22 +19,22 @@ use std::time::Duration;
 use tokio::task::block_in_place;
 use wallaby_util::atomic_file::{AtomicFile, Durability};
 
-/// Their folder among the runs.
+/// The uploads folder within the server's workspace.
 pub(super) const FOLDER: &str = "files";
 
-/// A study of a cluster takes its data along: what was uploaded to a node is kept there for so long.
+/// How long a node keeps uploads. A submitted study has its own copy of the data.
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 
-/// Longer names have no place on some disks.
+/// Some file systems reject longer names.
 const NAME_BYTES_MAX: usize = 200;
 
-/// A node needs its disk for the data of all studies.
+/// The upload limit on a node, whose disk is shared by all studies.
 const NODE_BYTES_MAX: usize = 4_000_000_000;
 
-/// A file that is kept.
+/// A stored upload.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Uploaded {
-    /// What a study file names it by, in `data.path`.
+    /// The value to use for `data.path` in a study file.
     path: String,
 }
 
@@ -42,7 +42,7 @@ pub(super) fn router() -> Router<Site> {
     route(Operation::UploadData, keep).layer(DefaultBodyLimit::disable())
 }
 
-/// Keeps a file under its content, so that a study never finds another one in its place.
+/// Stores an upload under its content hash, so that a later upload never replaces a study's file.
 async fn keep(
     Segment(name): Segment<String>,
     Extension(service): Extension<Service>,
@@ -76,7 +76,7 @@ async fn keep(
                 let words = "expected at most 4 GB; `wallaby submit` uploads larger data";
                 return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, words.to_owned()));
             }
-            // Others are answered meanwhile, however slow the disk is.
+            // Keep serving other requests while the disk is slow.
             let written = block_in_place(|| {
                 digest.update(&bytes);
                 file.write_all(&bytes)
@@ -95,9 +95,9 @@ fn remove_old(folder: &Path) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let written = entry.metadata().and_then(|about| about.modified());
         if written.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > KEPT)) {
-            // What cannot be removed now is tried again with the next file.
+            // A failed removal is retried at the next upload.
             let _ = std::fs::remove_dir_all(entry.path());
-            // Of an upload that broke off there is a file.
+            // An aborted upload leaves a file instead of a folder.
             let _ = std::fs::remove_file(entry.path());
         }
     }

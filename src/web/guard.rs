@@ -1,6 +1,5 @@
-//! Who may come in, and what they may do. To the pages of `wallaby ui`: whoever has the address that was
-//! printed, from this computer. To those of a node: users of its cluster, with their tokens. Never a page of
-//! others that the same browser shows.
+//! Authentication of web requests. `wallaby ui` admits local requests with the token in its printed
+//! URL. A node admits its cluster's users by their tokens. Both reject cross-origin requests.
 
 use super::problem::Problem;
 use super::{Served, files};
@@ -23,33 +22,32 @@ use wallaby_core::ids::{Digest, Moment};
 
 const LOGIN: &str = include_str!("pages/login.html");
 
-/// For how long it is believed who the users are.
+/// How long the cached user list is trusted.
 const KNOWN: Duration = Duration::from_secs(2);
 
-/// The same if somebody is not among them.
+/// The shorter TTL that applies when a token is not in the cached list.
 const UNKNOWN: Duration = Duration::from_millis(100);
 
-/// For how long a page can be shown by another node after the last word of this one.
+/// How long after its last contact with this node a page can fail over to another.
 const HANDOVER: Duration = Duration::from_secs(600);
 
-/// For how long somebody is logged in at a node to which a page went by itself.
+/// How long a login lasts at the node that a page failed over to.
 const SESSION: Duration = Duration::from_secs(12 * 3600);
 
-/// Who asks.
+/// An authenticated caller.
 #[derive(Debug, Clone)]
 struct Visitor {
-    /// The name of a user of the cluster.
+    /// The cluster user's name; `None` for the owner of `wallaby ui`.
     name: Option<String>,
     rights: Rights,
-    /// When a login ends that another node has passed on.
+    /// The expiry of a session that another node issued.
     session_end: Option<Moment>,
 }
 
-/// See the module.
+/// The state of the authentication middleware.
 #[derive(Clone)]
 pub(super) struct Guard {
     port: u16,
-    /// Whether what is sent is encrypted.
     encrypts: bool,
     keys: Arc<Keys>,
     /// Acts for the owner; each request gets one for its caller.
@@ -57,13 +55,14 @@ pub(super) struct Guard {
 }
 
 enum Keys {
-    /// One for whoever has started the pages.
+    /// A single token for the user who started `wallaby ui`.
     Own {
         token: String,
-        /// Stands for the token once: what a browser is started with can be seen by others on this computer.
+        /// A one-time stand-in for the token, since other local users can see a browser's command
+        /// line.
         once: Mutex<Option<String>>,
     },
-    /// Those of the users of a cluster, and when they were asked for.
+    /// A cluster's users, cached with the time that they were fetched.
     Users {
         client: Box<Client>,
         known: Mutex<(Option<Instant>, BTreeMap<String, User>)>,
@@ -72,20 +71,20 @@ enum Keys {
 }
 
 impl Guard {
-    /// For whoever starts the pages.
+    /// For `wallaby ui`.
     pub(super) fn own(port: u16, service: Service) -> Result<Self, Error> {
         let keys = Keys::Own { token: new_token()?, once: Mutex::new(Some(new_token()?)) };
         Ok(Self { port, encrypts: false, keys: Arc::new(keys), service })
     }
 
-    /// For the users of a cluster.
+    /// For a node's dashboard.
     pub(super) fn of_users(port: u16, encrypts: bool, cluster: Served, service: Service) -> Self {
         let (client, known) = (Box::new(cluster.client), Mutex::default());
         let keys = Keys::Users { client, known, sessions: Sessions(cluster.session_key) };
         Self { port, encrypts, keys: Arc::new(keys), service }
     }
 
-    /// With the token, which the browser then keeps.
+    /// The URL of `path`, with the owner's token. The browser then keeps that in a cookie.
     pub(super) fn address(&self, path: &str) -> String {
         let token = match &*self.keys {
             Keys::Own { token, .. } => format!("?token={token}"),
@@ -94,14 +93,14 @@ impl Guard {
         format!("http://127.0.0.1:{}{path}{token}", self.port)
     }
 
-    /// The same for one use.
+    /// Replaces the token in `address` with the one-time token.
     pub(super) fn once(&self, address: &str) -> String {
         let Keys::Own { token, once } = &*self.keys else { return address.to_owned() };
         let once = once.lock().unwrap_or_else(PoisonError::into_inner);
         address.replace(token, once.as_deref().unwrap_or_default())
     }
 
-    /// Whether a request comes by a name that leads here, from a page that came from here.
+    /// Checks the `Host` header against DNS rebinding, and rejects cross-origin requests.
     fn check_origin(&self, path: &str, headers: &HeaderMap) -> Result<(), Problem> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let host = text(header::HOST).unwrap_or_default();
@@ -112,7 +111,7 @@ impl Guard {
         }
         let origin =
             text(header::ORIGIN).map(|origin| origin.rsplit('/').next().unwrap_or_default());
-        // Pictures and links ask without an origin, but browsers say where these stand.
+        // Images and links send no `Origin`, but browsers set `Sec-Fetch-Site` for them.
         let place =
             text(HeaderName::from_static("sec-fetch-site")).filter(|_| path.starts_with("/api/"));
         let is_own = place.is_none_or(|place| ["same-origin", "none"].contains(&place));
@@ -125,12 +124,13 @@ impl Guard {
         }
     }
 
-    /// A cookie is that of a host, whatever the port: another server there may have set one too.
+    /// The cookie's `name=` prefix. It includes the port, because cookies are shared by all ports
+    /// of a host.
     fn cookie(&self) -> String {
         format!("wallaby-{}=", self.port)
     }
 
-    /// The tokens that a request has.
+    /// The request's bearer token and cookie tokens.
     fn tokens<'a>(&self, headers: &'a HeaderMap) -> Vec<&'a str> {
         let text =
             |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -141,7 +141,7 @@ impl Guard {
         bearer.into_iter().chain(cookies).collect()
     }
 
-    /// Whose token this is.
+    /// The owner of a token or session, if it is valid.
     async fn visitor(&self, given: &str) -> Option<Visitor> {
         match &*self.keys {
             Keys::Own { token, .. } => {
@@ -150,10 +150,10 @@ impl Guard {
             }
             Keys::Users { client, known, sessions } => {
                 let look = || known.lock().unwrap_or_else(PoisonError::into_inner);
-                // Somebody who is not known may have been added just now.
+                // An unknown token may belong to a user who was just added, so refresh sooner.
                 for lasts in [KNOWN, UNKNOWN] {
                     if look().0.is_none_or(|asked| asked.elapsed() > lasts) {
-                        // Without an answer those count who were known last.
+                        // If the cluster does not respond, use the last known users.
                         match client.call(operations::list_users()).await {
                             Ok(users) => *look() = (Some(Instant::now()), users),
                             Err(_) => return sessions.visitor(given, &look().1),
@@ -168,25 +168,25 @@ impl Guard {
         }
     }
 
-    /// Whether the cluster has ever said who its users are.
+    /// Whether the user list has ever been fetched.
     fn knows_users(&self) -> bool {
         let Keys::Users { known, .. } = &*self.keys else { return true };
         known.lock().unwrap_or_else(PoisonError::into_inner).0.is_some()
     }
 
-    /// What logs a user in at another node, for so long.
+    /// A session token that logs the user in at any node for `lasts`.
     fn session(&self, visitor: &Visitor, lasts: Duration) -> Option<String> {
         let Keys::Users { known, sessions, .. } = &*self.keys else { return None };
         let name = visitor.name.as_ref()?;
         let users = known.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Clock::start().now().0;
-        // However often it is passed on, it ends with the first one.
+        // Renewal never extends a session beyond its original expiry.
         let end = visitor.session_end.map_or(now + SESSION.as_millis() as u64, |end| end.0);
         let until = end.min(now + lasts.as_millis() as u64);
         Some(sessions.of(name, users.1.get(name)?, until, end))
     }
 
-    /// The token that an address stands for; one that does so once does no more.
+    /// Exchanges the token in a URL for the owner's token. A one-time token is consumed.
     fn token_of<'a>(&'a self, given: &'a str) -> Option<&'a str> {
         let Keys::Own { token, once } = &*self.keys else { return None };
         let mut once = once.lock().unwrap_or_else(PoisonError::into_inner);
@@ -194,14 +194,14 @@ impl Guard {
         is_known.then_some(token)
     }
 
-    /// What only nodes of the cluster can say to `nonce`.
+    /// The response to the challenge `nonce`, which only the cluster's nodes can compute.
     fn answer(&self, nonce: &str) -> Option<String> {
         let Keys::Users { sessions, .. } = &*self.keys else { return None };
         let signed = format!("alive {nonce}");
         Some(blake3::keyed_hash(&sessions.0, signed.as_bytes()).to_hex().to_string())
     }
 
-    /// Has the browser keep a token.
+    /// The `Set-Cookie` header that stores a token.
     fn keep(&self, token: &str) -> (HeaderName, String) {
         let secure = if self.encrypts { "; Secure" } else { "" };
         let cookie = format!("{}{token}; Path=/; HttpOnly; SameSite=Lax{secure}", self.cookie());
@@ -209,7 +209,7 @@ impl Guard {
     }
 }
 
-/// Logins that every node of the cluster knows by their signature.
+/// Signs and verifies session tokens with a key that all nodes share.
 struct Sessions([u8; 32]);
 
 impl Sessions {
@@ -228,13 +228,13 @@ impl Sessions {
         (!is_over).then_some(Visitor { name, rights, session_end })
     }
 
-    /// `NAME.UNTIL.END.SIGNATURE`; it ends also with the token of the user.
+    /// A session token, `NAME.UNTIL.END.SIGNATURE`. Replacing the user's token invalidates it.
     fn of(&self, name: &str, user: &User, until: u64, end: u64) -> String {
         let signed = format!("session {name}.{until}.{end}.{}", user.token);
         format!("{name}.{until}.{end}.{}", blake3::keyed_hash(&self.0, signed.as_bytes()).to_hex())
     }
 
-    /// When a session ends that is one of this user.
+    /// The session's final expiry, if `given` is a valid session of this user.
     fn end(&self, given: &str, name: &str, user: &User, now: Moment) -> Option<Moment> {
         let mut parts = given.rsplit('.').skip(1);
         let end = parts.next()?.parse().ok()?;
@@ -244,7 +244,7 @@ impl Sessions {
     }
 }
 
-/// In the same time for all that are wrong.
+/// Compares in constant time for equal lengths.
 fn are_equal(given: &str, token: &str) -> bool {
     let pairs = given.bytes().zip(token.bytes());
     given.len() == token.len() && pairs.fold(0, |differ, (a, b)| differ | (a ^ b)) == 0
@@ -256,7 +256,7 @@ pub(super) async fn check(
     next: Next,
 ) -> Result<Response, Problem> {
     if let (Some(nonce), "/alive") = (request.uri().query(), request.uri().path()) {
-        // Pages of other nodes may ask, and whoever asks learns nothing.
+        // Pages of other nodes probe this. The response reveals nothing, so any origin may.
         let anybody = [(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")];
         return Ok((anybody, guard.answer(nonce).unwrap_or_default()).into_response());
     }
@@ -267,7 +267,7 @@ pub(super) async fn check(
             let forgotten = format!("{}; Path=/; Max-Age=0", guard.cookie());
             return Ok((StatusCode::NO_CONTENT, [(name, forgotten)]).into_response());
         }
-        // Browsers ask for it without being told, also those of strangers.
+        // Browsers request it on their own, even without a login.
         "/favicon.ico" => return Ok(StatusCode::NO_CONTENT.into_response()),
         _ => {}
     }
@@ -279,7 +279,7 @@ pub(super) async fn check(
         let Some(visitor) = guard.visitor(&token).await else { continue };
         match uri.path() {
             "/login" => {
-                // What another node has given somebody along ends soon.
+                // A failover session is short-lived, so exchange it for a longer one.
                 let is_passed_on = visitor.session_end.is_some();
                 let session = guard.session(&visitor, SESSION).filter(|_| is_passed_on);
                 let kept = guard.keep(&session.unwrap_or(token));
@@ -322,9 +322,9 @@ pub(super) async fn check(
     Err(Problem::new(StatusCode::UNAUTHORIZED, words.to_owned()))
 }
 
-/// What a browser is to refuse on our pages.
+/// Adds the Content Security Policy and other security headers.
 fn with_policy(mut answer: Response) -> Response {
-    // Pages of a node ask other nodes whether they are there.
+    // `connect-src` is open because a node's pages probe other nodes for failover.
     let policy = "default-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self' http: https:; \
                   frame-ancestors 'none'";
     let headers = answer.headers_mut();

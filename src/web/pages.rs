@@ -1,4 +1,4 @@
-//! The pages and their scripts. What a page shows of a study comes from the interface for programs.
+//! The dashboard's pages and scripts. They get a study's data from the REST API.
 
 use super::Site;
 use crate::report::html;
@@ -26,7 +26,7 @@ const STYLE: &str = include_str!("pages/pages.css");
 
 const NO_STUDY: &str = "<main><h1>Study not found</h1><p><a href=\"/\">All studies</a></p></main>";
 
-/// What a page has in addition to the report.
+/// The stylesheet that the dashboard adds to the report's.
 const LOOK: &str = "<link rel=\"stylesheet\" href=\"/pages.css\">";
 
 pub(super) fn router() -> Router<Site> {
@@ -41,7 +41,7 @@ pub(super) fn router() -> Router<Site> {
         .route("/library.js", get(|| async { script(html::LIBRARY.to_owned()) }))
 }
 
-/// A page of the frame, with what it is about and its script.
+/// Fills the page template with the caller's context, the content and its script.
 fn page(about: &About, (content, script): (&str, &str)) -> Html<String> {
     let parts = [
         ("/common.js", &*address("common", COMMON)),
@@ -55,7 +55,7 @@ fn page(about: &About, (content, script): (&str, &str)) -> Html<String> {
     Html(parts.iter().fold(FRAME.to_owned(), |page, (place, text)| page.replacen(place, text, 1)))
 }
 
-/// The report, which goes on to change, and with which the study is steered.
+/// A study's page: the report, with live updates and controls.
 async fn study(
     Extension(service): Extension<Service>,
     Path(name): Path<String>,
@@ -65,7 +65,7 @@ async fn study(
         return (StatusCode::NOT_FOUND, page(&about, (NO_STUDY, ""))).into_response();
     }
     let About(about) = about;
-    // The page asks for the study while the browser reads the library.
+    // The library loads asynchronously, so that the page can request the study meanwhile.
     let library = address("library", html::LIBRARY);
     let (common, figures) = (address("common", COMMON), address("figures", &html::scripts()));
     let scripts = format!(
@@ -75,7 +75,7 @@ async fn study(
     Html(html::page(&format!("{LOOK}\n{about}\n{scripts}"), "{}", STUDY)).into_response()
 }
 
-/// Tells the scripts of a page what there is, and who looks at it.
+/// A script tag that passes the server's capabilities and the current user to a page's scripts.
 struct About(String);
 
 impl FromRequestParts<Site> for About {
@@ -92,14 +92,14 @@ impl FromRequestParts<Site> for About {
             "rights": service.caller().role(),
             "user": service.caller().name().unwrap_or_default(),
         });
-        // Names of users have no letters that could end a script.
+        // User names contain no characters that could close the script element.
         Ok(Self(format!(
             "<script>Object.assign(document.documentElement.dataset, {facts});</script>"
         )))
     }
 }
 
-/// The address of a script. It tells which one it is, so that browsers can keep it.
+/// A script's URL. It includes a content hash, so that browsers can cache it forever.
 fn address(name: &str, text: &str) -> String {
     format!("/{name}.js?{:.12}", Digest::of(text.as_bytes()).to_string())
 }

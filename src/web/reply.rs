@@ -25,7 +25,7 @@ use wallaby_actors::pieces::Pieces;
 pub(super) const JSON: &str = "application/json";
 pub(super) const BINARY: &str = "application/octet-stream";
 
-/// The header that says what an archive lacks.
+/// The response header with warnings about what an archive omits.
 const REMARKS: &str = "remarks";
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -33,7 +33,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// A download that stalls for this long is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What goes with a result.
+/// Per-request state that accompanies a result.
 pub(super) struct Extras {
     pub(super) warnings: Arc<Mutex<Vec<String>>>,
     /// Held until the result is sent.
@@ -138,7 +138,7 @@ fn attachment(name: &str) -> [(HeaderName, String); 2] {
     ]
 }
 
-/// A file as it is, or a folder as a tar archive.
+/// Streams a file as it is, or a folder as a tar archive.
 fn send(path: &Path, connection: Connection) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(CHUNK_BYTES, connection);
     if path.is_dir() {

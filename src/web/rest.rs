@@ -129,7 +129,7 @@ async fn handle(
     path: Vec<String>,
     request: Request,
 ) -> Result<Response, Problem> {
-    // The service does so too. Here it spares reading the body of a request that is forbidden.
+    // The service checks this too. Checking here avoids reading the body of a forbidden request.
     service.caller().authorize(operation)?;
     let (head, body) = request.into_parts();
     let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|_| {

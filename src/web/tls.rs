@@ -1,4 +1,4 @@
-//! Connections for pages that are encrypted.
+//! TLS for the dashboard.
 
 use crate::error::Error;
 use axum::serve::Listener;
@@ -16,13 +16,12 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// How long somebody may take to agree on a key.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
-/// Encrypts with a certificate and its key, both in PEM.
+/// A TLS acceptor from PEM files with a certificate chain and its private key.
 ///
 /// # Errors
-/// Files that are none.
+/// A file is unreadable or invalid, or the key does not match.
 pub(super) fn acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, Error> {
     let wrong = |path: &Path, why: String, expected: &str| {
         Error::Usage(format!("{}: {why}, expected {expected} in PEM", path.display()))
@@ -42,14 +41,14 @@ pub(super) fn acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, Er
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-/// Connections on which a key is agreed.
+/// A listener that yields connections once their TLS handshake is complete.
 pub(super) struct Encrypted {
     ready: Receiver<(TlsStream<TcpStream>, SocketAddr)>,
     address: SocketAddr,
 }
 
 impl Encrypted {
-    /// Whoever takes long to agree on a key keeps nobody waiting.
+    /// Handshakes run concurrently, so that a slow client delays no other.
     pub(super) fn on(listener: TcpListener, acceptor: TlsAcceptor) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (sender, ready) = channel(64);
@@ -76,7 +75,7 @@ impl Listener for Encrypted {
     async fn accept(&mut self) -> (Self::Io, SocketAddr) {
         match self.ready.recv().await {
             Some(connection) => connection,
-            // Nothing listens any more.
+            // The accept task has ended.
             None => std::future::pending().await,
         }
     }

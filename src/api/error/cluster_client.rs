@@ -1,4 +1,4 @@
-//! Why a cluster does not do what it is asked, in words that say what to do.
+//! Errors of requests to a cluster, with messages that say what to do.
 
 use crate::error::Code;
 use std::path::PathBuf;
@@ -7,10 +7,10 @@ use thiserror::Error;
 use wallaby_links::secret::SecretError;
 use wallaby_links::tls::TlsError;
 
-/// Why a cluster does not do what it is asked.
+/// Why a request to a cluster failed.
 #[derive(Debug, Error)]
 pub enum ClusterError {
-    /// Nobody said which cluster.
+    /// No cluster is configured.
     #[error(
         "no cluster is configured: expected --cluster PATH (also for `wallaby ui`) or the variable WALLABY_CLUSTER, the \
          folder of `wallaby dev --dir` or a configuration file, or the variables \
@@ -21,16 +21,16 @@ pub enum ClusterError {
     /// The secret cannot be read.
     #[error(transparent)]
     Secret(#[from] SecretError),
-    /// The cryptography refuses.
+    /// TLS could not be set up.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// Not one node could be reached.
+    /// No node responded.
     #[error("no node of the cluster responds:\n{}", list(tried))]
     NoAnswer {
-        /// Each address, and what became of it.
+        /// Each address, with its error.
         tried: Vec<(String, String)>,
     },
-    /// Who answers is of another cluster.
+    /// The node has a different cluster secret.
     #[error(
         "{address} has another cluster secret than {secret_file}, expected the same on all nodes \
          and clients",
@@ -39,10 +39,10 @@ pub enum ClusterError {
     OtherSecret {
         /// The node.
         address: String,
-        /// The secret of this side.
+        /// The client's secret file.
         secret_file: PathBuf,
     },
-    /// Who answers is of another cluster with the same secret.
+    /// The node belongs to a different cluster with the same secret.
     #[error(
         "{address} belongs to cluster {found}, expected {expected}, which this secret was used with \
          before; if the cluster was recreated, remove {file}",
@@ -51,60 +51,55 @@ pub enum ClusterError {
     OtherCluster {
         /// The node.
         address: String,
-        /// Its cluster.
+        /// The node's cluster id.
         found: String,
-        /// The one that is remembered.
+        /// The pinned cluster id.
         expected: String,
-        /// Where that is written.
+        /// The file that pins it.
         file: PathBuf,
     },
-    /// Who answers speaks another protocol.
+    /// The node speaks an incompatible protocol version.
     #[error("{address} {words}")]
     OtherProtocol {
         /// The node.
         address: String,
-        /// What it says.
+        /// The description of the mismatch.
         words: String,
     },
-    /// Nodes answer, but none leads.
+    /// Nodes respond, but there is no leader.
     #[error(
         "the cluster has had no leader for {} s ({words}): a quorum of its voters must run",
         waited.as_secs()
     )]
     NoLeader {
-        /// How long it was waited for one.
+        /// How long the client waited for one.
         waited: Duration,
-        /// What the last node said.
+        /// The last node's message.
         words: String,
     },
-    /// A change was asked for, and whoever was asked has not said whether it is made.
+    /// A change was requested, but the node did not confirm whether it was applied.
     #[error(
         "the outcome is unknown: {words}. `{tells}` shows it once a quorum is back; it is safe to \
          repeat this request"
     )]
     OutcomeUnknown {
-        /// What the last node said.
+        /// The last node's message.
         words: String,
-        /// The command that shows whether it was taken.
+        /// The command that shows whether it was applied.
         tells: String,
     },
-    /// A node understood, and refuses.
+    /// A node rejected the request.
     #[error("{words}")]
     Refused {
-        /// The status of HTTP.
+        /// The HTTP status code.
         status: u16,
-        /// The node's sentence.
+        /// The node's message.
         words: String,
     },
-    /// A part of the data that was cut a moment ago is gone.
+    /// A freshly written partition file cannot be read.
     #[error("{}: cannot be read: {source}", path.display())]
-    Unreadable {
-        /// Its file.
-        path: PathBuf,
-        /// What the operating system says.
-        source: std::io::Error,
-    },
-    /// An answer that makes no sense.
+    Unreadable { path: PathBuf, source: std::io::Error },
+    /// A malformed response.
     #[error("{address} sent an unexpected response: {what}")]
     Garbled {
         /// The node.
@@ -112,28 +107,23 @@ pub enum ClusterError {
         /// What is wrong with it.
         what: String,
     },
-    /// A blob that nobody gave who could be asked.
+    /// No reachable node has the blob, but an unreachable one may.
     #[error("blob {digest} is unavailable: {words}")]
     BlobAway {
-        /// Its name.
         digest: String,
-        /// Who may have it.
+        /// Which nodes may have it.
         words: String,
     },
-    /// A blob of which every copy is damaged.
+    /// Every replica of the blob is corrupt.
     #[error("every copy of blob {digest} is corrupt: those of {}", nodes.join(", "))]
     BlobDamaged {
-        /// Its name.
         digest: String,
         /// The nodes that have the copies.
         nodes: Vec<String>,
     },
     /// A blob that no node has.
     #[error("blob {digest} is on no node of the cluster")]
-    NoBlob {
-        /// Its name.
-        digest: String,
-    },
+    NoBlob { digest: String },
 }
 
 impl ClusterError {
@@ -158,7 +148,7 @@ impl ClusterError {
         }
     }
 
-    /// Whether it may be another answer a moment later.
+    /// Whether the error is transient, so that a retry may succeed.
     pub(crate) fn is_outage(&self) -> bool {
         matches!(
             self,

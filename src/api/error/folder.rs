@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 
-/// The version of the layout that this build writes, and the newest it reads.
+/// The layout version that this build writes, and the newest that it reads.
 pub const FORMAT: u32 = 1;
 
 /// Why a run folder cannot be used.
@@ -16,84 +16,62 @@ pub enum FolderError {
         "{path} is not a run folder: it has no run.json; `wallaby list` shows the runs there are",
         path = path.display()
     )]
-    NotARun {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// Something else lies there.
+    NotARun { path: PathBuf },
+    /// The folder holds unrelated files.
     #[error(
         "{path} is not empty and not a run folder, expected an empty or a new one; choose \
          another with --run",
         path = path.display()
     )]
-    Occupied {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// A file lies there.
+    Occupied { path: PathBuf },
+    /// The path is a file.
     #[error(
         "{path} is a file, expected a folder: an empty or a new one; choose another with --run",
         path = path.display()
     )]
-    NotAFolder {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A newer Wallaby made it.
+    NotAFolder { path: PathBuf },
+    /// A newer version of Wallaby created it.
     #[error(
         "{path} has format {found}, expected at most {FORMAT}: made by a newer wallaby, use that \
          version",
         path = path.display()
     )]
     Newer {
-        /// The folder.
         path: PathBuf,
-        /// Its format.
+        /// Its format version.
         found: u64,
     },
-    /// `run.json` is not what was written.
+    /// `run.json` is corrupt.
     #[error("{path} is corrupt: {why}", path = path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
+    Damaged { path: PathBuf, why: String },
     /// A pending `extend`, `enqueue`, `pause` or `cancel` cannot be read.
     #[error(
         "{path}: cannot read this pending request ({why}); to drop it, delete the file",
         path = path.display()
     )]
-    Order {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
-    /// Another process uses it.
+    Order { path: PathBuf, why: String },
+    /// Another process holds its lock.
     #[error(
         "{path} is in use by process {process}, expected no other; wait for it, or stop it with \
          `kill {process}`",
         path = path.display()
     )]
     InUse {
-        /// The folder.
         path: PathBuf,
-        /// The other process.
+        /// That process's pid.
         process: String,
     },
     /// It belongs to another study.
     #[error("{path} holds another study ({found}): the study file, the seed or the data differs", path = path.display())]
     OtherStudy {
-        /// The folder.
         path: PathBuf,
         /// The study it holds.
         found: String,
     },
-    /// The study has changed since its newest run began, which has not ended.
+    /// The study has changed since its latest, unfinished run started.
     #[error("{choices}")]
     Changed {
-        /// What differs, and what can be done.
+        /// The differences, and the user's options.
         choices: String,
     },
     /// Only the Python process that started the study has its code.
@@ -104,35 +82,27 @@ pub enum FolderError {
     },
     /// `--new` on a folder that has a run already.
     #[error("{path} holds a run already, and --new starts another: choose another --run", path = path.display())]
-    Taken {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// The numbers of a study's runs are used up.
+    Taken { path: PathBuf },
+    /// The study's run numbers are exhausted.
     #[error("{path} exists and no run can have a greater number: choose a --run", path = path.display())]
     NoNumber {
-        /// The folder of the greatest number.
+        /// The folder with the highest number.
         path: PathBuf,
     },
-    /// The system refuses.
+    /// An I/O error.
     #[error("{path}: {words}", path = path.display(), words = refusal(source))]
-    File {
-        /// The file or folder.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
 }
 
 impl FolderError {
-    /// Whether the folder may be there to read, but not to write in.
+    /// Whether the folder is not writable, though it may be readable.
     pub(crate) fn is_denied(&self) -> bool {
         let Self::File { source, .. } = self else { return false };
         matches!(source.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
     }
 }
 
-/// What the system says, and what to do about it.
+/// Describes an I/O error, with advice where there is any.
 fn refusal(source: &io::Error) -> String {
     let words = refusal::words(source);
     match source.kind() {
@@ -147,7 +117,7 @@ fn refusal(source: &io::Error) -> String {
     }
 }
 
-/// The command that goes on with a run, as a shell takes it.
+/// The shell command that resumes a run.
 pub(crate) fn resume_command(run: &Path) -> String {
     command_on("resume", run)
 }

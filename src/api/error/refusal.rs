@@ -1,8 +1,8 @@
-//! What the system says of a file or folder, in words that people understand. Knows no path.
+//! Plain-language messages for file system errors.
 
 use std::io::{self, ErrorKind};
 
-/// What is wrong with a path, as far as the kind of the error tells.
+/// Describes an I/O error by its kind, without the path.
 pub(crate) fn words(error: &io::Error) -> String {
     let words = match error.kind() {
         ErrorKind::NotFound => "no such file or folder",

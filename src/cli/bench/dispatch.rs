@@ -37,7 +37,7 @@ pub(super) fn dispatch(args: &DispatchArgs) -> Outcome {
     let mut rows = Vec::new();
     for unit_millis in units {
         let Some(measured) = measure(args.slots, unit_millis)? else {
-            // The folder is gone.
+            // Interrupted by a signal. The temporary folder has been removed.
             std::process::exit(130);
         };
         rows.push(measured);

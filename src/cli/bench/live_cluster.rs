@@ -71,7 +71,7 @@ pub(super) struct ClusterBenchArgs {
 
 pub(super) fn cluster(args: &ClusterBenchArgs, registry: &Registry) -> Outcome {
     let Some(measured) = measure(args.full, registry, &|what: &str| report(what))? else {
-        // All nodes have ended and the folder is gone.
+        // Interrupted by a signal. The nodes have exited and their folder has been removed.
         std::process::exit(130);
     };
     let rows = &measured.rows;
@@ -108,7 +108,7 @@ mod shown {
         aligned(&rows)
     }
 
-    /// Whole from 100 on.
+    /// Formats with two decimals, or with none for integers and values of 100 or more.
     fn rounded(value: f64) -> String {
         if value.abs() >= 100.0 || value == value.round() {
             format!("{value:.0}")

@@ -1,4 +1,5 @@
-//! `wallaby bench schedule --draws`: the makespan of simulated studies, beside Cerebro's scheduler.
+//! `wallaby bench schedule --draws`: the makespan of simulated studies, compared with Cerebro's
+//! scheduler.
 
 use serde::Serialize;
 use wallaby_core::hop::makespan::{Costs, Scheduler, ratio};

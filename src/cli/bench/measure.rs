@@ -1,4 +1,4 @@
-//! What a search is measured by: how good its best trial is, and how long it takes to propose one.
+//! Measures of search quality: the regret of the best trial, and the time to propose one.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -8,12 +8,12 @@ use wallaby_core::search::{Ask, History, Measured, Outcome, Problem, sampler};
 use wallaby_core::space::{Domain, Scale, Space};
 use wallaby_core::spec::SamplerKind;
 
-/// Proposals that are timed after so many trials.
+/// The number of proposals timed for each history length.
 const PROPOSALS: u32 = 20;
-/// Parameters of the space that they are timed on.
+/// The dimension of the search space on which proposals are timed.
 const PARAMETERS: usize = 6;
 
-/// The quarters of some values.
+/// The quartiles and mean of a sample.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Quartiles {
     pub(super) low: f64,
@@ -36,17 +36,18 @@ impl Quartiles {
     }
 }
 
-/// A search for the minimum of a function.
+/// A benchmark of one sampler on a minimisation problem, repeated over seeds.
 pub(super) struct Search {
     pub(super) sampler: SamplerKind,
     pub(super) trials: usize,
-    /// `None` for the default lag rule.
+    /// The number of concurrent trials; `None` for the default lag rule.
     pub(super) under_way: Option<usize>,
     pub(super) seeds: u64,
 }
 
 impl Search {
-    /// The regrets of all seeds, and the milliseconds that a suggestion took.
+    /// Returns the quartiles of the final regret over all seeds, and the median milliseconds per
+    /// proposal.
     pub(super) fn run(&self, problem: &Problem) -> (Quartiles, f64) {
         let seeds: Vec<u64> = (0..self.seeds).collect();
         let runs = in_parallel(&seeds, |seed| {
@@ -63,17 +64,17 @@ impl Search {
     }
 }
 
-/// What came of studies on learning curves.
+/// Summary statistics of studies replayed on learning curves.
 pub(super) struct Studies {
     pub(super) regret: Quartiles,
     /// The median number of trials.
     pub(super) trials: f64,
-    /// The mean part of the time in which slots were idle.
+    /// The mean fraction of time for which slots were idle.
     pub(super) idle: f64,
 }
 
 impl Studies {
-    /// One on each of the curves for each seed.
+    /// Replays one study for each task and seed.
     pub(super) fn run(case: Case, curves: &[(String, Curves)], seeds: u64) -> Self {
         let each = |seed| curves.iter().map(move |(_, curves)| (curves, Case { seed, ..case }));
         let cases: Vec<(&Curves, Case)> = (0..seeds).flat_map(each).collect();
@@ -87,8 +88,8 @@ impl Studies {
     }
 }
 
-/// The least time of a proposal after so many trials, in milliseconds. Each trial's cost is its distance
-/// from a corner.
+/// The fastest proposal time, in milliseconds, with a history of `trials` trials. Each trial's cost
+/// is its squared distance from the origin.
 pub(super) fn proposal_millis(kind: SamplerKind, trials: u32) -> f64 {
     let float = || Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points: None };
     let space: Space = (0..PARAMETERS).map(|at| (format!("x{at}"), float())).collect();
@@ -123,7 +124,7 @@ pub(super) fn proposal_millis(kind: SamplerKind, trials: u32) -> f64 {
     (trials..trials + PROPOSALS).map(time).fold(f64::INFINITY, f64::min)
 }
 
-/// Does the work for each of the jobs, on all cores; the results are in the order of the jobs.
+/// Maps `work` over `jobs` on all cores, preserving their order.
 fn in_parallel<J: Sync, R: Send>(jobs: &[J], work: impl Fn(&J) -> R + Sync) -> Vec<R> {
     let (next, cores) = (AtomicUsize::new(0), std::thread::available_parallelism());
     let worker = || {

@@ -1,4 +1,4 @@
-//! `wallaby bench python`: what it costs to have Wallaby train a network in PyTorch.
+//! `wallaby bench python`: Wallaby's overhead when it trains a PyTorch model.
 
 use super::Outcome;
 use crate::error::{Code, Error};

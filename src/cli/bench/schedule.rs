@@ -1,4 +1,4 @@
-//! `wallaby bench schedule`: what the decisions of a cluster's leader cost.
+//! `wallaby bench schedule`: the latency of the leader's scheduling decisions.
 
 use super::{Outcome, show};
 use crate::error::Code;
@@ -57,12 +57,12 @@ pub(super) struct ScheduleArgs {
     json: bool,
 }
 
-/// What came of it.
+/// The results of one simulated run.
 struct Measured {
     case: Case,
     times: Times,
     units: u64,
-    /// The time that all of it took, the simulated cluster included.
+    /// Total wall-clock time, including the simulation of the cluster.
     elapsed: Duration,
     megabytes: Option<f64>,
     simulated: Duration,
@@ -105,7 +105,7 @@ fn measure(case: Case, hop_millis: u64, units_max: u64) -> Measured {
     Measured { case, times, units: world.units(), elapsed: began.elapsed(), megabytes, simulated }
 }
 
-/// What this process holds in memory (10⁶ bytes), where the system has a file that tells it.
+/// This process's resident memory in megabytes (10⁶ bytes), if the system has `/proc`.
 fn resident_megabytes() -> Option<f64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
@@ -114,7 +114,7 @@ fn resident_megabytes() -> Option<f64> {
 }
 
 impl Measured {
-    /// How many there were for each second that the decisions took.
+    /// `count` per second of time spent on decisions.
     fn a_second(&self, count: u64) -> f64 {
         count as f64 / self.times.sum.as_secs_f64().max(1e-9)
     }
@@ -155,10 +155,11 @@ impl std::fmt::Display for Measured {
     }
 }
 
-/// Counts in each doubling of a time are kept for so many equal parts of it.
+/// The number of equal-width histogram buckets per power of two.
 const PARTS: u64 = 16;
 
-/// How long the decisions took, within 1/16, in as much memory for many as for few.
+/// A log-linear histogram of decision latencies, accurate to 1/16. Its size does not grow with the
+/// sample count.
 #[derive(Default)]
 struct Times {
     counts: Vec<u64>,
@@ -181,7 +182,7 @@ impl Times {
         self.max = self.max.max(time);
     }
 
-    /// The time that this part of the decisions did not exceed.
+    /// The upper bound of the bucket that holds the given quantile, capped at the maximum.
     fn quantile(&self, part: f64) -> Duration {
         let wanted = (part * self.count as f64).ceil() as u64;
         let mut seen = 0;

@@ -1,4 +1,4 @@
-//! `wallaby bench search`: how good samplers and policies are, on problems whose answer is known.
+//! `wallaby bench search`: the regret of samplers and policies on problems with a known optimum.
 
 use super::measure::{Quartiles, Search, Studies, proposal_millis};
 use super::tables::Tables;
@@ -12,7 +12,7 @@ use wallaby_core::replay::{Case, Curves};
 use wallaby_core::search::Problem;
 use wallaby_core::spec::{Inputs, LAG, PolicyKind, SamplerKind};
 
-/// Something with its word in study files.
+/// A value with its name in study files.
 type Named<T> = (&'static str, T);
 
 const SAMPLERS: [Named<SamplerKind>; 6] = [
@@ -24,8 +24,8 @@ const SAMPLERS: [Named<SamplerKind>; 6] = [
     ("nsga2", SamplerKind::Nsga2),
 ];
 
-/// With the settings that they have unless a study file says otherwise. Population based training is
-/// not among them: no table tells what comes of a trial whose settings change while it trains.
+/// The policies with their default settings. Population-based training is excluded: no table covers
+/// hyperparameters that change during training.
 const POLICIES: [Named<PolicyKind>; 5] = [
     ("none", PolicyKind::None),
     ("median", PolicyKind::Median { grace_epochs: 1, min_trials: 5 }),
@@ -34,7 +34,7 @@ const POLICIES: [Named<PolicyKind>; 5] = [
     ("hyperband", PolicyKind::Hyperband { min_epochs: 1, eta: 3, epochs: 50 }),
 ];
 
-/// After so many trials a proposal is timed.
+/// The history lengths at which proposals are timed.
 const TIMED: [u32; 3] = [100, 1_000, 10_000];
 
 /// Measure the regret of samplers and policies on problems with a known optimum
@@ -99,7 +99,7 @@ pub(super) struct SearchArgs {
     json: bool,
 }
 
-/// One of these words, with what it stands for.
+/// A parser that accepts one of the names in `all` and returns its entry.
 fn one_of<T: Copy + Send + Sync>(
     all: &'static [Named<T>],
 ) -> impl TypedValueParser<Value = Named<T>> {
@@ -141,7 +141,7 @@ pub(super) fn search(args: &SearchArgs) -> Outcome {
 }
 
 impl SearchArgs {
-    /// Whether a problem is to be measured; case and blanks do not matter.
+    /// Whether `--problem` selects this problem. Ignores case, spaces, hyphens and underscores.
     fn wants(&self, name: &str) -> bool {
         let plain = |text: &str| text.to_lowercase().replace([' ', '-', '_'], "");
         let is_in_it = |wanted: &String| plain(name).contains(&plain(wanted));
@@ -238,7 +238,7 @@ impl std::fmt::Display for Quartiles {
     }
 }
 
-/// Lines are shown as soon as they are known, JSON as one list at the end.
+/// Prints text lines as they are measured, or JSON as one array at the end.
 struct Report {
     json: bool,
     lines: Vec<Json>,

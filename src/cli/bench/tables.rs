@@ -1,5 +1,5 @@
-//! Reads tables of results that others have measured: of tabular benchmarks, which have a result for
-//! every configuration, and learning curves of TaskSet. The first word of a file's name tells which.
+//! Reads published benchmark results: tabular benchmarks, which have a result for every
+//! configuration, and TaskSet learning curves. A file name's prefix selects the format.
 
 use crate::error::Error;
 use flate2::read::MultiGzDecoder;
@@ -12,13 +12,13 @@ use wallaby_core::space::{Domain, Space};
 use wallaby_core::spec::Direction;
 use wallaby_core::value::Value;
 
-/// A kind of table: a line for each configuration, with a digit for each parameter.
+/// The layout of a tabular benchmark: one line per configuration, keyed by one digit per parameter.
 struct Kind {
-    /// How names of its files begin.
+    /// The prefix of its file names.
     word: &'static str,
     /// How many values each parameter has.
     sizes: &'static [u8],
-    /// The parameters whose values have no order.
+    /// The indices of the categorical parameters.
     unordered: &'static [usize],
     direction: Direction,
 }
@@ -44,7 +44,7 @@ const KINDS: [Kind; 3] = [
     },
 ];
 
-/// What a folder holds, by name.
+/// The benchmarks found in a folder, sorted by name.
 #[derive(Default)]
 pub(super) struct Tables {
     pub(super) problems: Vec<Problem>,
@@ -52,7 +52,7 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    /// Reads the tables of a folder whose names are wanted; other files are left alone.
+    /// Reads the tables in `folder` whose names pass the filter, and ignores other files.
     pub(super) fn read(folder: &Path, wants: impl Fn(&str) -> bool) -> Result<Self, Error> {
         let entries = std::fs::read_dir(folder).map_err(|error| Error::file(folder, error))?;
         let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
@@ -94,7 +94,7 @@ impl Kind {
         Ok(Problem::of_table(name, space, costs))
     }
 
-    /// The place of a configuration among all; the last digit counts fastest.
+    /// The row-major index of the configuration with this key, or `None` if the key is invalid.
     fn place(&self, key: &str) -> Option<usize> {
         let digits = key.bytes().map(|digit| digit.wrapping_sub(b'0'));
         let mut places = digits.zip(self.sizes);
@@ -106,8 +106,8 @@ impl Kind {
     }
 }
 
-/// The curves of a task: of each configuration its settings, a bar, and the validation loss before the
-/// first epoch and after each one.
+/// Reads a task's learning curves. Each line has a configuration's hyperparameters, a `|`, and the
+/// validation loss before the first epoch and after each one.
 fn curves(path: &Path) -> Result<Curves, Error> {
     let mut configurations = Vec::new();
     for_each_line(path, |line| {
@@ -123,7 +123,7 @@ fn numbers(text: &str) -> Option<Vec<f64>> {
     numbers.filter(|numbers| !numbers.is_empty())
 }
 
-/// Hands over each line; `None` says that it is not of this kind of table.
+/// Calls `read` on each line of a gzipped file. `read` returns `None` for a malformed line.
 fn for_each_line(path: &Path, mut read: impl FnMut(&str) -> Option<()>) -> Result<(), Error> {
     let mut text = String::new();
     let file = File::open(path);

@@ -1,4 +1,4 @@
-//! `wallaby bench train`: how fast networks of usual sizes are trained.
+//! `wallaby bench train`: training throughput for networks of typical sizes.
 
 use super::{Outcome, show};
 use crate::error::{Code, Error};
@@ -43,7 +43,7 @@ pub(super) struct TrainArgs {
     json: bool,
 }
 
-/// `None` is the best device.
+/// The requested device; `None` selects the best available one.
 #[derive(Debug, Clone, Copy)]
 struct Wanted(Option<DeviceKind>);
 
@@ -53,7 +53,7 @@ fn device(text: &str) -> Result<Wanted, String> {
     found.map(|(_, kind)| Wanted(*kind)).ok_or_else(|| format!("expected one of {}", names()))
 }
 
-/// A network with something to learn.
+/// A network and its synthetic training data.
 struct Case {
     name: &'static str,
     family: &'static str,
@@ -103,7 +103,7 @@ fn cases() -> impl Iterator<Item = Case> {
     .into_iter()
 }
 
-/// A table as those of advertisers: few numbers, many categories.
+/// A table like those of click-through prediction: few numeric features, many categorical ones.
 fn clicks(rows: usize) -> (Problem, Partition) {
     const CATEGORIES: usize = 26;
     const CLASSES: u32 = 1000;
@@ -137,7 +137,7 @@ impl Case {
             let unit = Unit { state, partition, ..first };
             Ok::<_, UnitError>(family.train(&unit, &self.rows)?.state)
         };
-        // The first pass of each slot finds out how to compute, and brings the rows there.
+        // Warm-up: each slot's first pass selects kernels and moves the data to the device.
         let first = |slot| pass(slot, None);
         let states = each_slot(slots, first)?;
         let (began, processor) = (Instant::now(), processor_time());
@@ -160,7 +160,7 @@ impl Case {
     }
 }
 
-/// Does the work of all slots at once.
+/// Runs `work` for all slots concurrently, one thread each.
 fn each_slot<T: Send>(
     slots: u32,
     work: impl Fn(u32) -> Result<T, UnitError> + Sync,
@@ -172,7 +172,7 @@ fn each_slot<T: Send>(
     })
 }
 
-/// What all threads of this process have taken of the processor.
+/// The CPU time used by all threads of this process.
 fn processor_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)

@@ -18,7 +18,7 @@ use wallaby_train::Registry;
 
 const TRIAL: TrialId = TrialId(0);
 
-/// So much of the log is shown after a failure.
+/// How many lines of the log are shown after a failure.
 const TAIL_LINES: usize = 30;
 
 pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Error> {

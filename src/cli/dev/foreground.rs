@@ -1,5 +1,4 @@
-//! What `wallaby dev` does on systems with signals: starts nodes, tells of those that end and
-//! come back, and stops them.
+//! `wallaby dev` on Unix: starts the nodes, reports those that exit or restart, and stops them.
 
 use super::DevArgs;
 use crate::cli::{Outcome, report, show};
@@ -14,7 +13,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use wallaby_actors::cluster::api_types::NodeInfo;
 
-/// How often it is looked which nodes run.
+/// How often the node processes are checked.
 const EVERY: Duration = Duration::from_millis(200);
 
 type Children = Vec<(NodeProcess, Child)>;
@@ -28,7 +27,7 @@ pub(super) async fn run(args: &DevArgs) -> Outcome {
     };
     let folder = DevFolder::open_or_create(&args.dir, plan, args.nodes.is_some())?;
     let nodes = folder.nodes()?;
-    // Before the first node, so that none is left behind.
+    // Install the handlers before the first node starts, so that no node is orphaned.
     let mut signals = Signals::listen().map_err(|error| Error::Unexpected(error.to_string()))?;
     let mut children = Children::new();
     let time = Duration::from_secs(args.timeout);
@@ -57,7 +56,7 @@ pub(super) async fn run(args: &DevArgs) -> Outcome {
     Ok(Code::Done)
 }
 
-/// Starts the nodes that do not run, and waits until they are a cluster.
+/// Starts the nodes that are not running, and waits until they form a cluster.
 async fn begin(
     folder: &DevFolder,
     nodes: &[NodeProcess],
@@ -79,7 +78,7 @@ async fn stop_started(children: &mut Children) -> Result<(), Error> {
     stopped.map(|_| ())
 }
 
-/// Takes note of children that have ended; gives back how.
+/// Reaps exited children. Returns each one's node name and a description of its exit status.
 fn reap(children: &mut Children) -> Vec<(String, String)> {
     let mut ended = Vec::new();
     children.retain_mut(|(node, child)| match child.try_wait() {
@@ -114,7 +113,7 @@ fn present(folder: &DevFolder, nodes: &[NodeProcess], seen: &[NodeInfo]) {
     ));
 }
 
-/// Tells of every node that ends or comes back, until a signal says that it is enough.
+/// Reports every node that exits or restarts, until a signal arrives.
 async fn attend(
     folder: &DevFolder,
     nodes: &[NodeProcess],
@@ -129,7 +128,7 @@ async fn attend(
     loop {
         tokio::select! {
             () = signals.next() => return Ok(()),
-            // A terminal that is closed must not leave processes behind.
+            // Closing the terminal must not orphan the nodes.
             _ = hang_up.recv() => return Ok(()),
             _ = ticks.tick() => {}
         }
@@ -169,7 +168,7 @@ pub(super) async fn start(name: &str, dir: &Path) -> Outcome {
     let node = folder.node(name)?;
     let child = node.start()?;
     let pid = child.id();
-    // The rest of the cluster need not run: that it stays is all that can be waited for.
+    // The other nodes may be down, so a timeout is not an error; only this node's exit is.
     let mut children = vec![(node.clone(), child)];
     let nodes = std::slice::from_ref(&node);
     match ready(&folder, nodes, &mut children, START).await {
@@ -183,7 +182,7 @@ pub(super) async fn start(name: &str, dir: &Path) -> Outcome {
     Ok(Code::Done)
 }
 
-/// How long a node that was started has to be seen by its cluster before nobody waits for it.
+/// How long to wait for a started node to appear in its cluster.
 const START: Duration = Duration::from_secs(15);
 
 pub(super) async fn stop(name: Option<&str>, dir: &Path) -> Outcome {

@@ -1,5 +1,5 @@
-//! Makes the data folder of the first node of a new cluster from a backup. Reads the file once, from
-//! front to back; nothing of it counts unless all of it is right.
+//! Restores a backup into the data folder of a new cluster's first node. Reads the file once,
+//! sequentially, and commits only if all of it is valid.
 
 use super::{ABOUT, About, BLOBS, END, End, FORMAT, RECORDS, Told};
 use crate::error::Error;
@@ -13,31 +13,29 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::Members;
 use wallaby_core::ids::{Digest, Moment};
 
-/// How much of a blob is in memory.
+/// The buffer size for streaming a blob.
 const READ_BYTES: usize = 1 << 18;
 
-/// Descriptions and pieces of records are never larger.
+/// The size limit for entries that are read into memory: header, trailer and record chunks.
 const SMALL_BYTES_MAX: u64 = 128 << 20;
 
-/// What came of a backup.
+/// A summary of a restored backup.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Restored {
-    /// How many studies.
     pub(crate) studies: usize,
-    /// How many blobs.
     pub(crate) blobs: u64,
-    /// How many blobs were missing in the backup.
+    /// The number of blobs that the backup lacked.
     pub(crate) missing: u64,
-    /// When the backup was begun.
+    /// When the backup was started.
     pub(crate) at: Moment,
-    /// Whether it has the checkpoints of trials that had not ended.
+    /// Whether it includes the checkpoints of unfinished trials.
     pub(crate) checkpoints: bool,
 }
 
-/// Restores a backup into the data folder of a node that has none yet.
+/// Restores a backup into a node's empty data folder.
 ///
 /// # Errors
-/// A file that is no backup, or not all of one; a folder that is in use.
+/// The file is not a backup or is truncated, or the folder is in use.
 pub(crate) async fn restore(path: &Path, founder: Founder<'_>) -> Result<Restored, Error> {
     let file = File::open(path).map_err(|source| Error::file(path, source))?;
     let begun = Refounding::in_empty_folder(founder).await?;
@@ -67,7 +65,6 @@ struct Restoring<'a> {
     about: Option<About>,
     told: Told,
     digest: blake3::Hasher,
-    /// How many blobs.
     came: u64,
 }
 
@@ -109,7 +106,7 @@ impl Restoring<'_> {
         let damaged = |error| self.damaged(&format!("{ABOUT}: {error}"));
         let about: serde_json::Value =
             serde_json::from_slice(&self.small(entry)?).map_err(damaged)?;
-        // Before its other fields, which a newer format may have changed.
+        // Check the format first, since a newer one may have changed the other fields.
         if let Some(found) = about["format"].as_u64().filter(|found| *found > u64::from(FORMAT)) {
             return Err(Error::Usage(format!(
                 "{} has backup format {found}, expected at most {FORMAT}: it was written by a newer \
@@ -129,7 +126,7 @@ impl Restoring<'_> {
         Ok(bytes)
     }
 
-    /// Stores a blob, if its bytes are right.
+    /// Stores a blob, verifying its digest.
     fn keep(&mut self, digest: &str, mut entry: Entry<'_, impl Read>) -> Result<(), Error> {
         let digest = Digest::from_hex(digest).ok_or_else(|| self.damaged("a blob has no name"))?;
         let mut blob = self.blobs.begin_aside(digest)?;

@@ -1,31 +1,30 @@
-//! What the records of a cluster tell, taken in as they come.
+//! Replays a stream of cluster records into a catalog.
 
 use crate::error::Error;
 use wallaby_actors::history::HistoryError;
 use wallaby_core::cluster::{Catalog, ClusterRecord};
 use wallaby_core::ids::{Moment, Seq};
 
-/// A record is never larger: an answer of a node with more is nonsense.
+/// A longer length prefix means that the stream is corrupt.
 const RECORD_BYTES_MAX: usize = 64 << 20;
 
-/// Records that were read, folded.
+/// The state built from the records read so far.
 #[derive(Default)]
 pub(crate) struct Told {
-    /// What they tell.
     pub(crate) catalog: Catalog,
-    /// How many there were.
+    /// The number of records applied.
     pub(crate) records: u64,
-    /// When the newest of them was decided that says so.
+    /// The latest timestamp among the records that have one.
     pub(crate) newest: Moment,
-    /// The beginning of a record whose end has not come.
+    /// The start of an incomplete record.
     rest: Vec<u8>,
 }
 
 impl Told {
-    /// Takes in bytes in which each record has its length before it; the whole records among them.
+    /// Consumes a chunk of length-prefixed records. Applies and returns the complete ones.
     ///
     /// # Errors
-    /// Bytes that are no records.
+    /// The bytes are not valid records.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
         self.rest.extend_from_slice(bytes);
         let (mut records, mut at) = (Vec::new(), 0);
@@ -43,10 +42,10 @@ impl Told {
         Ok(records)
     }
 
-    /// Takes in a whole record.
+    /// Applies one complete record.
     ///
     /// # Errors
-    /// Bytes that are none, or one that contradicts those before it.
+    /// It cannot be decoded, or contradicts the earlier ones.
     pub(crate) fn add(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let seq = Seq(self.records);
         let record = ClusterRecord::decode(bytes);
@@ -62,7 +61,7 @@ impl Told {
         Ok(())
     }
 
-    /// Whether no record is there only in part.
+    /// Whether the stream ended on a record boundary.
     pub(crate) fn is_whole(&self) -> bool {
         self.rest.is_empty()
     }

@@ -1,5 +1,5 @@
-//! Writes a backup while the cluster goes on. Holds one piece of records and the studies' state in
-//! memory; a blob goes by way of the disk.
+//! Writes a backup of a running cluster. Holds only one chunk of records and the studies' state in
+//! memory; blobs are staged on disk.
 
 use super::{ABOUT, About, BLOBS, END, End, FORMAT, RECORDS, Told};
 use crate::cluster::Client;
@@ -17,27 +17,25 @@ use wallaby_core::ids::Digest;
 use wallaby_core::study::Study;
 use wallaby_util::atomic_file::{Access, AtomicFile, Durability, temporary_path};
 
-/// How large a piece of records becomes.
+/// The target size of a record chunk.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// What was written.
+/// A summary of a written backup.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Written {
-    /// How many studies there are in it.
     pub(crate) studies: usize,
-    /// How many blobs.
     pub(crate) blobs: u64,
-    /// How many blobs could not be had.
+    /// The number of blobs that no node could supply.
     pub(crate) missing: u64,
     /// The size of the file.
     pub(crate) bytes: u64,
 }
 
-/// Writes everything that the cluster has into a new file; the checkpoints of trials that have not
-/// ended only if they are asked for.
+/// Writes a backup to a new file. Includes the checkpoints of unfinished trials only if
+/// `checkpoints` is set.
 ///
 /// # Errors
-/// No answer, no room; then there is no such file.
+/// The cluster does not respond, or the disk is full. No file is left behind.
 pub(crate) async fn back_up(
     client: &Client,
     path: &Path,
@@ -80,7 +78,6 @@ pub(crate) async fn back_up(
     Ok(Written { studies: told.catalog.studies().count(), blobs, missing, bytes })
 }
 
-/// The blobs that belong into a backup.
 fn wanted(told: &Told, checkpoints: bool) -> BTreeSet<Digest> {
     let of_study = |study: &Study| -> BTreeSet<Digest> {
         // Shards in place are their owner's to back up.
@@ -88,7 +85,7 @@ fn wanted(told: &Told, checkpoints: bool) -> BTreeSet<Digest> {
         let data = manifest.data().filter(|_| !manifest.is_in_place()).chain(&manifest.code);
         let data = data.map(|blob| blob.digest);
         let best = study.best().map(|(_, best)| best.state);
-        // Older ones may be gone already: nobody needs them as long as the newest is there.
+        // Only the newest checkpoint is needed; older ones may already be deleted.
         let under_way = study.trials.iter().filter(|trial| checkpoints && trial.end.is_none());
         let newest = under_way.filter_map(|trial| Some(trial.newest()?.state));
         data.chain(best).chain(study.top_states()).chain(newest).collect()
@@ -96,7 +93,7 @@ fn wanted(told: &Told, checkpoints: bool) -> BTreeSet<Digest> {
     told.catalog.studies().flat_map(|(_, listed)| of_study(&listed.study)).collect()
 }
 
-/// Records on their way into the file.
+/// Buffers records, and writes them to the archive in chunks.
 #[derive(Default)]
 struct Pieces {
     piece: Vec<u8>,
@@ -119,7 +116,7 @@ impl Pieces {
     }
 }
 
-/// The file: written aside, and named when it is whole.
+/// The backup file. It has a temporary name until it is complete.
 struct Archive {
     path: PathBuf,
     tar: Builder<BufWriter<AtomicFile>>,
@@ -149,7 +146,7 @@ impl Archive {
         self.add(name, text.len() as u64, text.as_slice())
     }
 
-    /// Gives the file its name; its length.
+    /// Syncs and renames the file, and returns its length.
     fn finish(self) -> Result<u64, Error> {
         let finish = || -> io::Result<u64> {
             let file = self.tar.into_inner()?.into_inner()?;

@@ -1,5 +1,5 @@
-//! How a client reaches nodes: as one of them, by the secret of the cluster, or as a user, by the address of the
-//! pages for browsers and a token.
+//! How a client authenticates: as a peer, with the cluster secret, or as a user, with a token at
+//! the dashboard's address.
 
 use super::studies::IDLE;
 use super::{Client, ClusterError};
@@ -21,23 +21,23 @@ use wallaby_links::protocol::{OLDEST_HEADER, Protocols, negotiate};
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
-/// How long a node may take to answer what is passed on: some questions wait for something to happen.
+/// The timeout of a proxied request, which may be a long poll.
 const PASSED_ON: Duration = Duration::from_secs(45);
 
-/// How large the body of such a question may be: the description of a study.
+/// The body limit of a proxied request. The largest is a study's definition.
 pub(crate) const BODY_BYTES_MAX: usize = 16 << 20;
 
-/// See the module. Clones share their connections.
+/// A client's credentials and transport. Clones share their connections.
 #[derive(Clone)]
 pub(super) enum Access {
-    /// Everything is open to it.
+    /// The cluster secret, which grants full access.
     Secret(Peers),
-    /// What the user of this token may do is.
+    /// A user's token, which grants that user's role.
     Token(Arc<str>),
 }
 
 impl Access {
-    /// Of a cluster; `user` says who uses this program.
+    /// Chooses the credentials for `config`. `user` is the name for the event log.
     pub(super) fn of(config: &ClusterConfig, user: &str) -> Result<Self, ClusterError> {
         if let Some(login) = Login::of(config) {
             return Ok(Self::Token(login.token.into()));
@@ -46,7 +46,7 @@ impl Access {
         Ok(Self::Secret(Peers::new(Arc::new(identity)).on_behalf_of(user)))
     }
 
-    /// A question whose whole answer comes within `wait`.
+    /// Sends a request whose whole response must arrive within `wait`.
     pub(super) async fn request(
         &self,
         address: &str,
@@ -65,7 +65,7 @@ impl Access {
         timeout(wait, whole).await.unwrap_or(Err(timed_out))
     }
 
-    /// An answer whose body may be large.
+    /// Sends a GET request whose response body may be large.
     pub(super) async fn open(
         &self,
         address: &str,
@@ -83,7 +83,7 @@ impl Access {
         }
     }
 
-    /// Brings a file.
+    /// Uploads a file.
     pub(super) async fn put(
         &self,
         address: &str,
@@ -103,7 +103,7 @@ impl Access {
 }
 
 impl Client {
-    /// Has a node answer what a user asks for.
+    /// Proxies a user's request to a node.
     pub(crate) async fn pass_on(&self, request: Request<Body>) -> Response<Body> {
         let Access::Secret(peers) = &self.access else { return refusal(StatusCode::NOT_FOUND, "") };
         let address = self.addresses().first().cloned().unwrap_or_default();
@@ -136,14 +136,14 @@ fn refusal(status: StatusCode, words: &str) -> Response<Body> {
     response
 }
 
-/// An answer that came as a whole.
+/// Converts a buffered response.
 pub(super) fn whole(answer: Answer) -> Response<Body> {
     let mut response = Response::new(Body::from(answer.body));
     (*response.status_mut(), *response.headers_mut()) = (answer.status, answer.headers);
     response
 }
 
-/// What a node answers to a user, who speaks to it as a browser does.
+/// Sends a request with a bearer token to a node's dashboard address.
 async fn ask(
     token: &str,
     address: &str,
@@ -193,7 +193,7 @@ async fn ask(
     }
 }
 
-/// Whether nobody can have heard the question.
+/// Whether the request certainly never reached a node.
 fn was_not_reached(error: &std::io::Error) -> bool {
     matches!(
         error.kind(),
@@ -205,7 +205,7 @@ fn was_not_reached(error: &std::io::Error) -> bool {
     )
 }
 
-/// What a refusal says, of a page or of a node.
+/// The message in an error body from the REST API or the node API.
 fn words(body: &[u8]) -> String {
     let said: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let words = said["detail"].as_str().or(said["error"].as_str());

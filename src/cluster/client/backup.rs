@@ -1,4 +1,4 @@
-//! What a client takes out of a cluster for a backup: all records, and blobs of any size.
+//! The client's downloads for a backup: all records, and blobs of any size.
 
 use super::studies::IDLE;
 use super::{Client, ClusterError, refused, words};
@@ -14,16 +14,16 @@ use wallaby_core::ids::Digest;
 use wallaby_links::peers::LinkError;
 
 impl Client {
-    /// Gives the records of all studies and of the cluster to `take`, as they are at one moment: bytes
-    /// in which each record has its length before it.
+    /// Streams a consistent snapshot of all cluster and study records to `take`, as length-prefixed
+    /// bytes.
     ///
     /// # Errors
-    /// No answer, one that breaks off, or what `take` says.
+    /// No node responds, the stream breaks off, or `take` fails.
     pub(crate) async fn all_records(
         &self,
         take: impl FnMut(&[u8]) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        // Waits for a leader, and finds out who answers.
+        // Waits for a leader, and moves a responsive node to the front.
         self.studies().await?;
         let (addresses, mut tried) = (self.addresses().clone(), Vec::new());
         for address in addresses {
@@ -40,11 +40,10 @@ impl Client {
         Err(ClusterError::NoAnswer { tried }.into())
     }
 
-    /// Brings a blob into a store without holding it in memory; false if it is on no node that is
-    /// there.
+    /// Streams a blob into `store`. Returns false if no reachable node has it.
     ///
     /// # Errors
-    /// No answer, no room.
+    /// No node responds, or the disk is full.
     pub(crate) async fn bring(
         &self,
         digest: Digest,
@@ -55,7 +54,7 @@ impl Client {
         for address in addresses {
             let body = match self.read(&address, &path).await {
                 Ok(body) => body,
-                // The second says that a node which is away may have it.
+                // 503 means that an unreachable node may have it.
                 Err(LinkError::Refused {
                     status: StatusCode::NOT_FOUND | StatusCode::SERVICE_UNAVAILABLE,
                     ..
@@ -69,7 +68,7 @@ impl Client {
             let poured = pour(&address, body, |bytes| Ok(blob.write(bytes)?)).await;
             match poured.and_then(|()| Ok(blob.finish(false)?)) {
                 Ok(_) => return Ok(true),
-                // Another node may send it whole.
+                // Another node may have an intact copy.
                 Err(error @ (Error::Cluster(_) | Error::Blob(_))) => {
                     tried.push((address, error.to_string()));
                 }
@@ -84,7 +83,7 @@ impl Client {
     }
 }
 
-/// Hands over a body bit by bit, as long as it gets on.
+/// Passes a body to `take` chunk by chunk, with an idle timeout.
 async fn pour(
     address: &str,
     mut body: Body,

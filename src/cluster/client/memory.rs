@@ -1,5 +1,5 @@
-//! Remembers which cluster a secret was used with, in a file beside the secret: two clusters with one
-//! secret are never taken for one.
+//! Pins the id of the cluster that a secret was first used with, in a file next to the secret, so
+//! that two clusters with the same secret are never confused.
 
 use crate::cluster::ClusterError;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use wallaby_actors::cluster::api_types::{AFTER_HEADER, CLUSTER_HEADER};
 use wallaby_links::peers::Answer;
 
-/// Which cluster a client speaks to.
+/// The id of the cluster that a client expects.
 pub(super) struct Memory {
     file: PathBuf,
     cluster: Mutex<Option<String>>,
@@ -24,17 +24,18 @@ pub(crate) fn forget_cluster(secret_file: &Path) {
 }
 
 impl Memory {
-    /// What is remembered of this secret: `cluster.id` beside `cluster.secret`.
+    /// Loads the pin for this secret: `cluster.id` next to `cluster.secret`.
     pub(super) fn of(secret_file: &Path) -> Self {
         let file = file_beside(secret_file);
         let known = std::fs::read_to_string(&file).ok().map(|text| text.trim().to_owned());
         Self { file, cluster: Mutex::new(known.filter(|known| !known.is_empty())) }
     }
 
-    /// Whether an answer is of the cluster that is remembered; the first one is.
+    /// Checks that a response comes from the pinned cluster or its successor. The first response
+    /// sets the pin.
     pub(super) fn check(&self, address: &str, answer: &Answer) -> Result<(), ClusterError> {
         let told = |header| answer.headers.get(header).and_then(|told| told.to_str().ok());
-        // A node that has no cluster yet says nothing.
+        // A node that has not joined a cluster sends no id.
         let Some(found) = told(CLUSTER_HEADER) else { return Ok(()) };
         let mut cluster = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
         match cluster.as_deref() {
@@ -46,7 +47,7 @@ impl Memory {
             }
             _ => {
                 *cluster = Some(found.to_owned());
-                // Where nothing can be written it holds for this command.
+                // If the file is not writable, the pin lasts for this command only.
                 let _ = std::fs::write(&self.file, format!("{found}\n"));
                 Ok(())
             }

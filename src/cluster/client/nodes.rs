@@ -10,10 +10,10 @@ use wallaby_actors::cluster::upgrade::upgrade_required;
 const UNNUMBERED_VERSION: &str = "0.1.0";
 
 impl Client {
-    /// All nodes that the cluster knows. Their addresses are tried from now on, too.
+    /// All nodes that the cluster knows. The client also remembers their addresses.
     ///
     /// # Errors
-    /// No answer.
+    /// No node responds.
     pub(crate) async fn nodes(&self) -> Result<Vec<NodeInfo>, ClusterError> {
         let nodes = self.call(operations::list_nodes()).await?;
         self.learn(nodes.iter().map(|node| node.api.as_str()));

@@ -19,25 +19,22 @@ use wallaby_core::record::{Creation, Entry};
 use wallaby_links::peers::LinkError;
 use wallaby_links::protocol::Protocols;
 
-/// How long a transfer may stand still.
+/// How long a transfer may go without progress.
 pub(super) const IDLE: Duration = Duration::from_secs(20);
 
-/// A blob on its way.
+/// A local file to upload as a blob.
 #[derive(Debug, Clone)]
 pub(crate) struct Blob {
-    /// Its name.
     pub(crate) digest: Digest,
-    /// Where its bytes are.
     pub(crate) path: PathBuf,
-    /// How many they are.
     pub(crate) bytes: u64,
 }
 
 impl Client {
-    /// Where a study's data is to go.
+    /// Asks where to place a study's data.
     ///
     /// # Errors
-    /// No answer, or another study of that name.
+    /// No node responds, or a different study has that name.
     pub(crate) async fn plan(&self, request: &PlanRequest) -> Result<PlanAnswer, ClusterError> {
         let (address, plan) =
             self.exchange(operations::plan_study(request), Duration::ZERO).await?;
@@ -49,11 +46,11 @@ impl Client {
         Ok(plan)
     }
 
-    /// Brings a blob to the first of its holders that takes it. Some clusters have addresses that
-    /// only their nodes can reach: then to any node that answers, and the nodes pass it on.
+    /// Uploads a blob to the first of its holders that accepts it. The holders' addresses may be
+    /// internal to the cluster, so it falls back to any reachable node, which forwards the blob.
     ///
     /// # Errors
-    /// None does, with the reason of each.
+    /// No node accepts it. The error lists each node's reason.
     pub(crate) async fn put(&self, blob: &Blob, holders: &[Holder]) -> Result<(), ClusterError> {
         let path = operations::put_blob(blob.digest).path;
         let mut tried: Vec<(String, String)> = Vec::new();
@@ -79,10 +76,10 @@ impl Client {
         Err(ClusterError::NoAnswer { tried })
     }
 
-    /// Creates a study whose data is there; one that is there already is left as it is.
+    /// Creates a study whose data has been uploaded. Does nothing if it already exists.
     ///
     /// # Errors
-    /// No answer, or another study of that name.
+    /// No node responds, or a different study has that name.
     pub(crate) async fn create(
         &self,
         name: &str,
@@ -99,7 +96,7 @@ impl Client {
     /// All studies.
     ///
     /// # Errors
-    /// No answer.
+    /// No node responds.
     pub(crate) async fn studies(&self) -> Result<Vec<StudyInfo>, ClusterError> {
         self.call(operations::list_studies()).await
     }
@@ -107,15 +104,15 @@ impl Client {
     /// One study.
     ///
     /// # Errors
-    /// No answer, or no such study.
+    /// No node responds, or there is no such study.
     pub(crate) async fn study(&self, name: &str) -> Result<StudyInfo, ClusterError> {
         self.call(operations::show_study(name)).await
     }
 
-    /// What the program of a trial has printed on each node, after what is `known` of it.
+    /// A trial's captured output on each node, after the offsets in `known`.
     ///
     /// # Errors
-    /// No answer, or no such study.
+    /// No node responds, or there is no such study.
     pub(crate) async fn log(
         &self,
         name: &str,
@@ -129,19 +126,19 @@ impl Client {
         self.call(request).await
     }
 
-    /// What the slots run of a study.
+    /// A study's units in flight.
     ///
     /// # Errors
-    /// No answer, or no such study.
+    /// No node responds, or there is no such study.
     pub(crate) async fn running(&self, name: &str) -> Result<Vec<RunningInfo>, ClusterError> {
         self.call(operations::list_units(name)).await
     }
 
-    /// The records of a study from number `from` on; if there is none yet, waits up to `wait` for
-    /// the first. May be none, and need not be all.
+    /// Long-polls for a study's records from index `from`, for up to `wait`. The result may be
+    /// empty or partial.
     ///
     /// # Errors
-    /// No answer, no such study, or records that this version does not know.
+    /// No node responds, there is no such study, or this version cannot decode the records.
     pub(crate) async fn records(
         &self,
         name: &str,
@@ -161,10 +158,11 @@ impl Client {
         entries.collect::<Result<_, _>>().map_err(|error| garbled(error.to_string()))
     }
 
-    /// A blob, from whichever node has a copy that is whole.
+    /// Downloads a blob from any node that has an intact replica.
     ///
     /// # Errors
-    /// No answer, no node has it, those that may have it cannot be asked, or all copies are damaged.
+    /// No node responds, no node has it, its possible holders are unreachable, or all replicas are
+    /// corrupt.
     pub(crate) async fn blob(&self, digest: Digest) -> Result<Vec<u8>, ClusterError> {
         let addresses = self.addresses().clone();
         let (mut damaged, mut away, mut tried) = (BTreeSet::new(), None, Vec::new());
@@ -195,7 +193,7 @@ impl Client {
         })
     }
 
-    /// The same by way of one node; `None` if no node has a copy, except for the `damaged` ones.
+    /// Downloads a blob through one node. `None` if the only replicas are the `damaged` ones.
     async fn blob_by(
         &self,
         address: &str,
@@ -221,7 +219,8 @@ impl Client {
         }
     }
 
-    /// The whole body of an answer of any size, as long as it gets on, and the node it comes from.
+    /// Downloads a whole body of any size, with an idle timeout. Also returns the node that
+    /// supplied it.
     async fn download(&self, address: &str, path: &str) -> Result<(Vec<u8>, String), LinkError> {
         let (parts, mut body) = self.access.open(address, path).await?.into_parts();
         let from = parts.headers.get(BLOB_FROM_HEADER).and_then(|name| name.to_str().ok());

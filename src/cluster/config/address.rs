@@ -1,4 +1,4 @@
-//! Addresses, `host:port`, as the configuration writes them. Never resolves a name.
+//! Validates `host:port` addresses in the configuration. Never resolves a name.
 
 use super::SEEDS_MAX;
 use crate::study_file::field::Field;
@@ -6,10 +6,10 @@ use crate::study_file::node::Content;
 use crate::study_file::report::Report;
 use std::net::SocketAddr;
 
-/// What an address is.
+/// Describes an address in error messages.
 pub(super) const EXPECTED: &str = "an address, host:port, for example 127.0.0.1:7701";
 
-/// What the seeds are.
+/// Describes the seeds in error messages.
 pub(super) const SEEDS: &str = "a list of addresses of nodes, for example [\"127.0.0.1:7701\"]";
 
 /// An address to listen on.
@@ -22,7 +22,7 @@ pub(super) fn of(field: &Field<'_>, report: &mut Report) -> Option<String> {
     Some(text.to_owned())
 }
 
-/// An address to dial: not one that means every address.
+/// An address to connect to, which must not be a wildcard.
 pub(super) fn dialled(field: &Field<'_>, report: &mut Report) -> Option<String> {
     let address = of(field, report)?;
     if is_unspecified(&address) {
@@ -32,8 +32,8 @@ pub(super) fn dialled(field: &Field<'_>, report: &mut Report) -> Option<String> 
     Some(address)
 }
 
-/// An address under which others reach a node. Without a host before the port it is that of
-/// `host`, the name of this machine: many containers can be made from one setting.
+/// A node's advertised address. A bare `:port` uses `host`, this machine's hostname, so that many
+/// containers can share one setting.
 pub(super) fn advertised(
     field: &Field<'_>,
     host: Option<&str>,
@@ -47,7 +47,6 @@ pub(super) fn advertised(
     }
 }
 
-/// Addresses of nodes.
 pub(super) fn seeds(field: &Field<'_>, report: &mut Report) -> Option<Vec<String>> {
     match &field.node.content {
         Content::List(items) if (1..=SEEDS_MAX).contains(&items.len()) => {
@@ -64,14 +63,14 @@ pub(super) fn seeds(field: &Field<'_>, report: &mut Report) -> Option<Vec<String
     }
 }
 
-/// Whether it means every address of the host.
+/// Whether it is a wildcard address, such as `0.0.0.0`.
 pub(super) fn is_unspecified(address: &str) -> bool {
     address.parse().is_ok_and(|address: SocketAddr| address.ip().is_unspecified())
 }
 
 fn is_address(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
-    // What brackets hold is an address of version 6; nothing else has colons.
+    // Only a bracketed IPv6 address may contain colons.
     let usable = if host.starts_with('[') || host.contains(':') {
         text.parse::<SocketAddr>().is_ok()
     } else {

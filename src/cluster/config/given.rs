@@ -1,5 +1,5 @@
-//! What is given beside the file: flags and variables. Puts them into the tree that is checked,
-//! with their origin, so that a mistake names the flag or the variable. Both are named after the
+//! Flags and environment variables that override the configuration file. They are merged into its
+//! tree with their origin, so that an error names the flag or variable. Both are named after the
 //! key: `node.slots` is `--slots` and `WALLABY_NODE_SLOTS`.
 
 use super::SECTIONS;
@@ -7,11 +7,11 @@ use crate::study_file::node::{Content, Node, Origin, Table};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use std::collections::BTreeMap;
 
-/// The keys of a configuration as flags: what the command line says, by key.
+/// The configuration flags given on the command line, by key.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings(pub(super) BTreeMap<&'static str, String>);
 
-/// Each key after its section, with what it is for.
+/// Every key as (section, key, help text).
 fn keys() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
     SECTIONS
         .iter()
@@ -45,18 +45,18 @@ impl FromArgMatches for Settings {
     }
 }
 
-/// Values beside the file, each the strongest of its key.
+/// The overriding values as (section, key, value), at most one per key.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Given(Vec<(&'static str, &'static str, Node)>);
 
 impl Given {
-    /// Nothing: the file alone counts.
+    /// No overrides.
     pub(crate) fn nothing() -> Self {
         Self::default()
     }
 
-    /// Variables, read by `variable`, and flags, which are stronger. An empty variable is none:
-    /// that is how it is taken away where variables are only handed on.
+    /// Merges flags with the variables that `variable` reads; flags win. An empty variable counts
+    /// as unset, for environments that can pass variables on but not remove them.
     pub(crate) fn of(settings: &Settings, variable: impl Fn(&str) -> Option<String>) -> Self {
         let value = |(section, key, _)| {
             let flag = settings.0.get(key).map(|text| (Origin::Flag(key), text.clone()));
@@ -68,22 +68,21 @@ impl Given {
         Self(keys().filter_map(value).collect())
     }
 
-    /// The variables of this process, and these flags.
+    /// These flags, over this process's environment.
     pub(crate) fn of_process(settings: &Settings) -> Self {
         Self::of(settings, |name| std::env::var(name).ok())
     }
 
-    /// Whether a key is given.
     pub(super) fn names(&self, section: &str, key: &str) -> bool {
         self.0.iter().any(|(in_section, name, _)| *in_section == section && *name == key)
     }
 
-    /// Over what the file says.
+    /// Writes the overrides into the file's tree.
     pub(super) fn overlay(&self, root: &mut Table) {
         for (section, key, node) in &self.0 {
             let empty = || Node { origin: Origin::File, content: Content::Table(Table::new()) };
             let table = root.entry((*section).to_owned()).or_insert_with(empty);
-            // A section that is no table is reported as such.
+            // Validation reports a section that is not a table.
             if let Content::Table(table) = &mut table.content {
                 table.insert((*key).to_owned(), node.clone());
             }
@@ -91,7 +90,7 @@ impl Given {
     }
 }
 
-/// What is no number stays a text: that it is none is for the checker to say.
+/// Converts an override's text to the key's type. Invalid text is kept for validation to report.
 fn node(key: &str, origin: Origin, text: &str) -> Node {
     let part = |text: &str| Node { origin, content: Content::Text(text.trim().to_owned()) };
     let content = match (key, text.trim().parse()) {

@@ -2,7 +2,7 @@
 
 use crate::study_file::section::Sections;
 
-/// The sections, their keys and what these are for.
+/// The sections, with their keys and help texts.
 pub(super) const SECTIONS: Sections = &[
     (
         "cluster",

@@ -1,24 +1,24 @@
-//! The names of nodes: what one may look like, and the host's own.
+//! Node names: validation, and the hostname as their default.
 
 use crate::study_file::field::Field;
 use crate::study_file::report::Report;
 
 const LENGTH_MAX: usize = 64;
 
-/// What a name is.
+/// Describes a valid name in error messages.
 pub(super) const EXPECTED: &str = "a name of at most 64 letters, digits, -, _ and .";
 
-/// What stands for the number of a node's folder.
+/// The placeholder for the number of a node's folder.
 pub(super) const NUMBER: &str = "{n}";
 
-/// Whether a node may have this name: it stands in addresses, certificates and paths.
+/// Whether the name is valid. It appears in addresses, certificates and paths.
 pub(super) fn is_usable(name: &str) -> bool {
     let usable = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
     let begins = name.starts_with(|letter: char| letter.is_ascii_alphanumeric());
     begins && name.len() <= LENGTH_MAX && name.chars().all(usable)
 }
 
-/// A node's name. `numbered` says that the number of its folder may be part of it.
+/// Parses a node's name. If `numbered`, it may contain `{n}`.
 pub(super) fn of(field: &Field<'_>, numbered: bool, report: &mut Report) -> Option<String> {
     let name = field.text(EXPECTED, report)?;
     let example = if numbered { name.replace(NUMBER, "1") } else { name.to_owned() };
@@ -29,7 +29,7 @@ pub(super) fn of(field: &Field<'_>, numbered: bool, report: &mut Report) -> Opti
     Some(name.to_owned())
 }
 
-/// The name of this host, if the system tells it.
+/// The hostname, if it is available.
 pub(crate) fn host() -> Option<String> {
     let name = rustix::system::uname().nodename().to_str().ok()?.to_owned();
     (!name.is_empty()).then_some(name)

@@ -18,76 +18,74 @@ use wallaby_train::DeviceKind;
 
 const REPLICAS_MAX: u32 = 16;
 
-/// After how many seconds a voter is replaced, if nobody says otherwise.
 const REPLACE_AFTER_SECONDS: u64 = 600;
 const SLOTS_MAX: u32 = 1024;
 const USER_MAX: u32 = i32::MAX as u32;
 
-/// Everything that a node is started from.
+/// A node's complete configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeConfig {
-    /// What it shares with all others.
+    /// The settings shared by all nodes.
     pub(crate) cluster: ClusterConfig,
     /// How many nodes vote in a new cluster.
     pub(crate) voters: u32,
-    /// A voter that has been gone for so long is replaced.
+    /// How long a voter may be down before it is replaced.
     pub(crate) replace_after: Duration,
     /// How many nodes hold each partition.
     pub(crate) replicas: u32,
     /// Its name.
     pub(crate) name: String,
-    /// Its folder.
+    /// The node's data folder.
     pub(crate) data: PathBuf,
-    /// The address it listens on.
     pub(crate) listen: String,
-    /// The address under which others reach it.
+    /// The address at which other nodes reach it.
     pub(crate) advertise: String,
-    /// Units that it runs at the same time; `None` for the number of cores.
+    /// Concurrent units; `None` for the number of cores.
     pub(crate) slots: Option<u32>,
-    /// What computes them.
+    /// `None` for the best available device.
     pub(crate) device: Option<DeviceKind>,
-    /// The address for metrics without encryption.
+    /// The address that serves metrics without TLS.
     pub(crate) metrics: Option<String>,
-    /// The address of the pages for a browser.
+    /// The dashboard's listen address.
     pub(crate) web: Option<String>,
-    /// Where browsers find them: the beginning of an address, whose port may be a range.
+    /// The dashboard's base URL for browsers. Its port may be a range.
     pub(crate) web_advertise: Option<String>,
-    /// The files of their certificate and of its key.
+    /// The dashboard's TLS certificate and private key files.
     pub(crate) web_keys: Option<(PathBuf, PathBuf)>,
-    /// Bytes of memory that it may take; `None` for what the system grants.
+    /// The memory budget in bytes; `None` for the system's limit.
     pub(crate) memory: Option<u64>,
-    /// The interpreter for programs of users; `None` if it runs none.
+    /// The interpreter for user code; `None` if the node runs none.
     pub(crate) python: Option<PathBuf>,
-    /// The number of the user that runs them.
+    /// The first uid that user code runs as.
     pub(crate) user: Option<u32>,
-    /// The variables that they inherit.
+    /// The environment variables that user code inherits.
     pub(crate) env: Vec<String>,
-    /// The folder for their home directories.
+    /// The folder for the home directories of user code.
     pub(crate) cache: Option<PathBuf>,
     /// Where studies may find shards.
     pub(crate) data_roots: Vec<String>,
     /// The cores that its trials share; `None` for all.
     pub(crate) cpus: Option<u32>,
-    /// Its folder outlasts those of all other nodes.
+    /// Whether this is an archive node, whose folder outlasts those of all other nodes.
     pub(crate) archive: bool,
 }
 
 impl NodeConfig {
-    /// The configuration of the node that a command line means: a file that it or a variable names,
-    /// variables and flags.
+    /// The node's configuration from `file` (or else `WALLABY_CLUSTER`), environment variables and
+    /// `flags`.
     ///
     /// # Errors
-    /// No such file, or mistakes.
+    /// The file is missing, or the configuration is invalid.
     pub(crate) fn of_command_line(file: Option<&Path>, flags: &Settings) -> Result<Self, Error> {
         let variable = std::env::var_os("WALLABY_CLUSTER").filter(|path| !path.is_empty());
         let path = file.map(Path::to_owned).or_else(|| variable.map(PathBuf::from));
         Self::read(path.as_deref(), &Given::of_process(flags))
     }
 
-    /// A node's configuration: of a file, if there is one, and what is given besides.
+    /// Reads a node's configuration from an optional file, with overrides.
     ///
     /// # Errors
-    /// No such file, or mistakes.
+    /// The file is missing, or the configuration is invalid.
     pub(crate) fn read(path: Option<&Path>, given: &Given) -> Result<Self, Error> {
         let (text, name) = match path {
             Some(path) => (read_text(path)?, path.to_string_lossy().into_owned()),
@@ -96,7 +94,7 @@ impl NodeConfig {
         Self::parse(&text, &name, given, names::host()).map_err(Error::Configuration)
     }
 
-    /// The text of the file `name`, with what is given besides; `host` is the host's name.
+    /// Parses `text`, the content of the file `name`, with overrides. `host` is the hostname.
     pub(crate) fn parse(
         text: &str,
         name: &str,
@@ -146,7 +144,7 @@ impl NodeConfig {
             let scheme = if web_keys.is_some() { "https" } else { "http" };
             format!("{scheme}://{}", given.unwrap_or_else(usual))
         });
-        // Nobody knows a port that is any free one.
+        // Port 0 is assigned by the system, so it cannot be advertised.
         let web_advertise = web_advertise.filter(|address| !address.ends_with(":0"));
         let (python, user) = (section.get("python"), section.get("user"));
         let config = Self {
@@ -230,7 +228,7 @@ fn browsers_address(field: &Field<'_>, report: &mut Report) -> Option<String> {
     is_fine.then(|| text.to_owned())
 }
 
-/// Whether many nodes can be started with this folder.
+/// Whether `node.data` contains `{n}`, so that several nodes can share the configuration.
 fn is_numbered(data: &Field<'_>) -> bool {
     matches!(&data.node.content, Content::Text(text) if text.contains(names::NUMBER))
 }
@@ -275,7 +273,7 @@ fn node_name(
     given.unwrap_or_default()
 }
 
-/// `listen` is what others dial, unless it means every address of the host.
+/// The advertised address. Defaults to `listen`, unless that is a wildcard address.
 fn advertised(
     section: &Section<'_>,
     listen: Option<&str>,

@@ -1,11 +1,11 @@
-//! The one writer of CSV output.
+//! The writer for all CSV output.
 
 use clap::Args;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use wallaby_data::formula;
 
-/// What becomes of text that a spreadsheet would run as a formula; by default it is escaped.
+/// How to write text that a spreadsheet would run as a formula. By default it is escaped.
 #[derive(Debug, Clone, Copy, Default, Args, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Formulas {

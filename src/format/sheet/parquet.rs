@@ -1,5 +1,5 @@
-//! A sheet as a Parquet file, by the format's own column writers. One row group, no
-//! compression: what is exported is small, and every reader reads it.
+//! Writes a table as Parquet with the low-level column writers. Uses one row group and no
+//! compression: exports are small, and every reader supports this.
 
 use super::{Cell, Kind, Sheet};
 use parquet::basic::{LogicalType, Repetition, Type as Physical};
@@ -11,7 +11,7 @@ use parquet::schema::types::{Type, TypePtr};
 use std::sync::Arc;
 use wallaby_core::value::Value;
 
-/// The whole file.
+/// Returns the file's bytes.
 pub(super) fn write(sheet: &Sheet, name: &str) -> Result<Vec<u8>, ParquetError> {
     let kinds: Vec<Kind> = (0..sheet.columns.len()).map(|column| sheet.kind(column)).collect();
     let fields = sheet.columns.iter().zip(&kinds).map(|(name, kind)| field(name, *kind));
@@ -62,7 +62,7 @@ fn write_column<'a>(
     }
 }
 
-/// Values where there are some; the definition levels say where.
+/// Writes the non-null values. Definition levels mark which rows have one.
 fn write_values<'a, T: DataType>(
     column: &mut SerializedColumnWriter<'_>,
     cells: impl Iterator<Item = &'a Cell>,

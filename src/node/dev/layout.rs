@@ -1,12 +1,12 @@
-//! What lies where in the folder of a cluster on one machine:
+//! The folder layout of a development cluster:
 //!
 //! ```text
 //! DIR/cluster.toml      for clients
 //! DIR/cluster.secret
 //! DIR/node1/node.toml   the node's configuration
-//! DIR/node1/data/       what it stores
-//! DIR/node1/log         what it says
-//! DIR/node1/pid         its process; locked as long as that lives
+//! DIR/node1/data/       its data folder
+//! DIR/node1/log         its stdout and stderr
+//! DIR/node1/pid         its process id; locked while the process runs
 //! ```
 
 use super::NodeProcess;
@@ -21,17 +21,15 @@ use std::process::Command;
 use wallaby_actors::memory::granted;
 use wallaby_core::memory::MEMORY_MIN;
 
-/// The name of a node's configuration.
 const NODE_FILE: &str = "node.toml";
 
-/// What a new cluster is to be like.
+/// The size of a new development cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// How many nodes.
     pub(crate) nodes: u32,
-    /// How many of them vote: 1, 3 or 5; if not given, 1 of one or two, else 3.
+    /// 1, 3 or 5. Defaults to 1 for up to two nodes, otherwise 3.
     pub(crate) voters: Option<u32>,
-    /// Units that each node runs at the same time.
+    /// Concurrent units per node.
     pub(crate) slots: u32,
     /// How many nodes hold each partition.
     pub(crate) replicas: u32,
@@ -48,10 +46,10 @@ impl Plan {
 pub(crate) struct DevFolder(PathBuf);
 
 impl DevFolder {
-    /// The folder at `path`, which must hold a cluster.
+    /// Opens an existing cluster.
     ///
     /// # Errors
-    /// It holds none.
+    /// `path` holds no cluster.
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
         if !path.join(FILE).is_file() {
             let path = path.display();
@@ -62,11 +60,11 @@ impl DevFolder {
         Ok(Self(path.to_owned()))
     }
 
-    /// The cluster in `path`, or a new one there. `plan` is what a new one is to be like; of one
-    /// that is there, what was `asked` for must be as it is.
+    /// Opens the cluster in `path`, or creates one from `plan`. If `asked`, an existing cluster
+    /// must have the requested number of nodes.
     ///
     /// # Errors
-    /// A cluster of another size is there, or the folder cannot be written to.
+    /// The existing cluster has another size, or the folder is not writable.
     pub(crate) fn open_or_create(path: &Path, plan: Plan, asked: bool) -> Result<Self, Error> {
         if !path.join(FILE).exists() {
             return Self::create(path, plan);
@@ -102,17 +100,16 @@ impl DevFolder {
             let node = node_section(&name, *address, plan);
             write_new(&folder.join(NODE_FILE), &(cluster + "\n" + &node))?;
         }
-        // Last: a folder with this file is whole.
+        // Written last, so that its presence marks a complete folder.
         write_new(&path.join(FILE), &cluster_section(SECRET, &addresses, plan))?;
         Ok(Self(path.to_owned()))
     }
 
-    /// The folder itself.
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 
-    /// All its nodes, by number.
+    /// All nodes, in numeric order.
     ///
     /// # Errors
     /// The folder cannot be read.
@@ -126,10 +123,10 @@ impl DevFolder {
         Ok(names.into_iter().map(node).collect())
     }
 
-    /// The node of this name.
+    /// Looks up a node by name.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no such node.
     pub(crate) fn node(&self, name: &str) -> Result<NodeProcess, Error> {
         let mut nodes = self.nodes()?;
         match nodes.iter().position(|node| node.name() == name) {
@@ -143,7 +140,6 @@ impl DevFolder {
     }
 }
 
-/// The name of a node.
 fn name(index: usize) -> String {
     format!("node{}", index + 1)
 }
@@ -169,7 +165,7 @@ fn node_section(name: &str, address: SocketAddr, plan: Plan) -> String {
     )
 }
 
-/// Whoever starts a cluster here may run programs here.
+/// Enables user code if Python is available. It runs as the user who starts the cluster.
 fn python() -> String {
     let named = std::env::var("WALLABY_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let works = Command::new(&named).arg("--version").output().is_ok_and(|it| it.status.success());

@@ -1,18 +1,18 @@
-//! Free ports of this machine. Between the choice and its use another process may take one: then
-//! the node that was to have it says so.
+//! Finds free local ports. Another process may take one before it is used, in which case the node
+//! reports the error.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
-/// How often a port that is free for TCP may turn out to be taken for UDP.
+/// Attempts to find a port that is free for both TCP and UDP.
 const TRIES: usize = 100;
 
-/// Distinct loopback addresses whose ports are free for TCP and UDP at this moment.
+/// Distinct loopback addresses whose ports are currently free for TCP and UDP.
 ///
 /// # Errors
-/// The system has none left.
+/// No port is available.
 pub(super) fn free(count: usize) -> io::Result<Vec<SocketAddr>> {
-    // All are held until all are chosen, so that none is chosen twice.
+    // Keep all sockets bound until the end, so that no port is chosen twice.
     let held: Vec<(TcpListener, UdpSocket)> =
         (0..count).map(|_| one()).collect::<io::Result<_>>()?;
     held.iter().map(|(listener, _)| listener.local_addr()).collect()

@@ -1,6 +1,5 @@
-//! A node on this machine as a process. Its pid file is its standard input, and locked: the lock
-//! lives exactly as long as the process, whoever started it, so that a number that the system has
-//! given to another process since is never taken for it.
+//! The process of a local node. Its locked pid file is its standard input, so the lock lasts
+//! exactly as long as the process, and a reused pid is never mistaken for the node.
 
 use crate::error::Error;
 use rustix::process::{Pid, Signal, kill_process};
@@ -12,13 +11,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 use wallaby_util::backoff::Backoff;
 
-/// How many lines of a log are shown of a node that did not start.
+/// Log lines to show for a node that failed to start.
 const LINES: usize = 5;
 
-/// How much of the end of a log is looked at, in bytes.
+/// How much of the end of a log is read.
 const TAIL_BYTES: u64 = 16 * 1024;
 
-/// Others may look at the lock for a moment; how long it is tried to take it.
+/// How long to retry the lock, which other processes hold briefly to check on the node.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// A node on this machine, running or not.
@@ -33,12 +32,11 @@ impl NodeProcess {
         Self { folder, name }
     }
 
-    /// Its name.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    /// What it says goes here.
+    /// The file that receives the node's stdout and stderr.
     pub(crate) fn log(&self) -> PathBuf {
         self.folder.join("log")
     }
@@ -47,10 +45,10 @@ impl NodeProcess {
         self.folder.join("pid")
     }
 
-    /// Starts it, in a process group of its own: a Ctrl-C in this terminal is not for it.
+    /// Starts the node in its own process group, so that Ctrl-C in this terminal does not reach it.
     ///
     /// # Errors
-    /// It runs already, or cannot be started.
+    /// It is already running, or cannot be started.
     pub(crate) fn start(&self) -> Result<Child, Error> {
         self.start_with(&[])
     }
@@ -65,7 +63,7 @@ impl NodeProcess {
         let program = std::env::current_exe().map_err(|e| Error::Unexpected(e.to_string()))?;
         let mut command = Command::new(&program);
         command.arg("node").arg("--config").arg(self.folder.join("node.toml"));
-        // What is said of this shell's cluster is not said of this node.
+        // The shell's cluster and node settings must not override this node's configuration.
         let theirs = |name: &str| {
             ["WALLABY_CLUSTER", "WALLABY_NODE"].iter().any(|p| name.starts_with(p))
                 && name != "WALLABY_NODE_ENV"
@@ -112,10 +110,10 @@ impl NodeProcess {
         }
     }
 
-    /// The number of its process, if it runs.
+    /// The node's pid, if it is running.
     ///
     /// # Errors
-    /// The system says neither yes nor no.
+    /// The pid file cannot be opened or its lock cannot be tested.
     pub(crate) fn running(&self) -> Result<Option<u32>, Error> {
         let path = self.pid_file();
         let file = match File::open(&path) {
@@ -130,26 +128,26 @@ impl NodeProcess {
         }
     }
 
-    /// Asks it to end; whether it runs at all.
+    /// Sends SIGTERM. Returns whether the node was running.
     ///
     /// # Errors
-    /// The system refuses.
+    /// The signal cannot be sent.
     pub(crate) fn ask_to_end(&self) -> Result<bool, Error> {
         self.signal(Signal::TERM)
     }
 
-    /// Ends it.
+    /// Sends SIGKILL. Returns whether the node was running.
     ///
     /// # Errors
-    /// The system refuses.
+    /// The signal cannot be sent.
     pub(super) fn kill(&self) -> Result<bool, Error> {
         self.signal(Signal::KILL)
     }
 
-    /// Sends it a signal; whether it runs at all.
+    /// Sends `signal`. Returns whether the node was running.
     ///
     /// # Errors
-    /// The system refuses.
+    /// The signal cannot be sent.
     pub(crate) fn signal(&self, signal: Signal) -> Result<bool, Error> {
         let pid = self.running()?.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         let Some(pid) = pid else { return Ok(false) };
@@ -160,7 +158,7 @@ impl NodeProcess {
         }
     }
 
-    /// Why a node that was started is not there, with the end of its log.
+    /// The error for a node that exited during startup, with the tail of its log.
     pub(super) fn did_not_start(&self, status: ExitStatus) -> Error {
         let (name, how, log) = (&self.name, ending(status), self.log());
         let tail = tail(&log);
@@ -171,7 +169,6 @@ impl NodeProcess {
     }
 }
 
-/// How a process ended, in words.
 pub(crate) fn ending(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("it ended with exit code {code}"),
@@ -184,7 +181,7 @@ fn read_pid(path: &Path) -> Option<u32> {
     std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// The last lines of a file, as far as it can be read.
+/// The last lines of a file, indented. Empty if it cannot be read.
 fn tail(path: &Path) -> String {
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = File::open(path)?;

@@ -1,4 +1,4 @@
-//! What there is to say about a study in words: how it was set up, how far it came, what is best.
+//! The report's summary of a study: its setup, progress and best trial.
 
 use super::numbers::short;
 use crate::format::text::{duration, end_word, folds_words, pause_words};
@@ -24,7 +24,7 @@ pub(super) struct Best {
     epoch: u32,
     value: Option<f64>,
     metrics: BTreeMap<String, Option<f64>>,
-    /// Complete; what is searched is marked in the page.
+    /// The full configuration; the page marks the searched parameters.
     config: BTreeMap<String, String>,
 }
 
@@ -48,7 +48,7 @@ pub(super) fn best(study: &Study) -> Option<Best> {
     Best::of(study.trial(id)?, best.value)
 }
 
-/// The facts about a study, those first that are asked for first.
+/// The summary lines of a study, most important first.
 pub(super) fn facts(study: &Study, data: &Facts, slots: usize) -> Vec<Fact> {
     let mut facts = progress(study, slots);
     facts.extend(set_up(study, data));
@@ -130,7 +130,7 @@ fn task(data: &Facts) -> String {
     }
 }
 
-/// What the study file says at a place, in its own words.
+/// The study file's value at a JSON pointer, as the user wrote it.
 fn written(study: &Study, place: &str) -> String {
     document(study).pointer(place).map_or_else(|| "-".to_owned(), plain)
 }

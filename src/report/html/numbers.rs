@@ -1,12 +1,12 @@
-//! Numbers as a page of 100,000 units can afford them: few digits, differences instead of sums.
+//! Compact number encodings that keep a page with 100,000 units small: rounding and delta encoding.
 
-/// To five significant digits; `None`, which is `null` in JSON, for what is not finite.
+/// Rounds to five significant digits. Non-finite values become `None`, which is `null` in JSON.
 pub(super) fn short(value: f64) -> Option<f64> {
     let rounded = format!("{value:.4e}").parse().unwrap_or(value);
     value.is_finite().then_some(rounded)
 }
 
-/// The first number, then each number's difference from the one before.
+/// The first value, then each value's difference from the previous one.
 pub(super) fn differences(values: impl IntoIterator<Item = u64>) -> Vec<i64> {
     let mut before = 0;
     let step = |value: u64| {

@@ -13,7 +13,7 @@ pub(super) struct Axis {
     name: String,
     #[serde(flatten)]
     range: Range,
-    /// By trial: the number, or the place in the list of values.
+    /// For each trial: the number, or the index in the list of values.
     at: Vec<Option<f64>>,
 }
 

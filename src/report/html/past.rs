@@ -1,5 +1,5 @@
-//! What the records of a study tell besides what they fold to: which units ran where and when, and when
-//! epochs were validated. Grows with the journal, and keeps little of it.
+//! The history that `Study` does not keep: which units ran where and when, and when epochs were
+//! validated. Built incrementally from the journal.
 
 use super::running_time::RunningTime;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,25 +7,24 @@ use wallaby_core::ids::{Epoch, Fence, Moment, SlotId, TrialId};
 use wallaby_core::record::{Entry, Record};
 use wallaby_core::unit::{Step, Unit};
 
-/// See the module.
+/// The execution history of a study's units.
 #[derive(Default)]
 pub(crate) struct Past {
     pub(super) time: RunningTime,
     /// The committed units, in the journal's order.
     pub(super) done: Vec<Done>,
-    /// The tries that failed, in the journal's order.
+    /// The failed attempts, in the journal's order.
     pub(super) failed: Vec<Failed>,
-    /// How often units have failed that are not committed.
+    /// Failure counts of the units that are not committed yet.
     failures: BTreeMap<Unit, u32>,
-    /// When each epoch was validated; after a roll-back, when it was validated last.
+    /// When each epoch was last validated; a rollback can repeat it.
     pub(super) validated: BTreeMap<(TrialId, Epoch), Moment>,
     /// Running time at the end of the last unit, in milliseconds.
     pub(super) last: u64,
-    /// Every slot that is mentioned.
+    /// Every slot that ran a unit.
     pub(super) slots: BTreeSet<SlotId>,
 }
 
-/// A committed unit.
 pub(super) struct Done {
     pub(super) unit: Unit,
     pub(super) slot: SlotId,
@@ -33,11 +32,10 @@ pub(super) struct Done {
     pub(super) millis: u64,
     pub(super) loss: Option<f64>,
     pub(super) fence: Fence,
-    /// Which try of the unit it was.
+    /// How many attempts the unit took, including this one.
     pub(super) tries: u32,
 }
 
-/// A try that failed.
 pub(super) struct Failed {
     pub(super) unit: Unit,
     pub(super) slot: SlotId,
@@ -46,14 +44,13 @@ pub(super) struct Failed {
 }
 
 impl Past {
-    /// Of a journal.
     pub(crate) fn of(entries: &[Entry]) -> Self {
         let mut past = Self::default();
         entries.iter().for_each(|entry| past.add(entry));
         past
     }
 
-    /// Takes in the next entry.
+    /// Applies the next journal entry.
     pub(crate) fn add(&mut self, entry: &Entry) {
         self.time.add(entry);
         match &entry.record {

@@ -1,12 +1,12 @@
-//! The epochs at which halving compares trials, and which trials came so far.
+//! The rungs of successive halving, and the trials that reached each.
 
 use std::collections::BTreeMap;
 use wallaby_core::policy::Halving;
 use wallaby_core::spec::PolicyKind;
 use wallaby_core::study::Study;
 
-/// By epoch, the trials that have come to it and are compared there; at last those that have come to the
-/// end. Nothing if no trials are halved.
+/// Maps each rung's epoch to the trials that reached it and are compared there. The final epoch is
+/// the last rung. Empty if the policy does no halving.
 pub(super) fn rungs(study: &Study) -> BTreeMap<u32, Vec<u32>> {
     let mut rungs: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     let Some(halving) = halving(study.creation.spec.search.policy) else { return rungs };

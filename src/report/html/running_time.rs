@@ -1,10 +1,10 @@
-//! The running time of a study: the leader's clock without the time in which nothing ran.
-//! The same account as `Study::active_millis`, for every moment instead of the last one.
+//! The running time of a study: the leader's clock minus the time in which nothing ran. Like
+//! `Study::active_millis`, but for any timestamp.
 
 use wallaby_core::ids::Moment;
 use wallaby_core::record::{Entry, Record};
 
-/// A stretch of the journal without interruption.
+/// A period of uninterrupted running.
 struct Stretch {
     from: Moment,
     to: Moment,
@@ -12,7 +12,7 @@ struct Stretch {
     before: u64,
 }
 
-/// Maps moments to running time.
+/// Maps timestamps to running time.
 #[derive(Default)]
 pub(super) struct RunningTime {
     stretches: Vec<Stretch>,
@@ -20,7 +20,7 @@ pub(super) struct RunningTime {
 }
 
 impl RunningTime {
-    /// Takes in the next entry of a journal.
+    /// Applies the next journal entry.
     pub(super) fn add(&mut self, Entry { at, record }: &Entry) {
         let fresh = matches!(record, Record::TermBegan { .. } | Record::StudyResumed);
         match self.stretches.last_mut() {
@@ -37,7 +37,7 @@ impl RunningTime {
         };
     }
 
-    /// Running time at `moment` in milliseconds; within an interruption that of its beginning.
+    /// Running time at `moment`, in milliseconds. It stands still during an interruption.
     pub(super) fn at(&self, moment: Moment) -> u64 {
         let after = self.stretches.partition_point(|stretch| stretch.from <= moment);
         let Some(stretch) = after.checked_sub(1).and_then(|at| self.stretches.get(at)) else {

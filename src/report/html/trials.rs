@@ -13,15 +13,16 @@ use wallaby_core::spec::Direction;
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
 
-/// All trials. Lists are indexed by their numbers; what is not told of all has the number as its key.
+/// All trials. Lists are indexed by trial number; sparse data is keyed by it.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub(super) struct Trials {
     /// Their numbers, best first.
     ranking: Vec<u32>,
     ends: Vec<&'static str>,
-    /// Of those that go on from another one's state: which one, and the epoch at whose end that was.
+    /// For trials that start from another's checkpoint: the donor trial, and the epoch of that
+    /// checkpoint.
     from: BTreeMap<u32, (u32, u32)>,
-    /// Why those failed that did.
+    /// The failure reason of each failed trial.
     failures: BTreeMap<u32, String>,
     objective: Vec<Option<f64>>,
     best_epoch: Vec<Option<u32>>,
@@ -31,14 +32,13 @@ pub(super) struct Trials {
     at_best: BTreeMap<String, Vec<Option<f64>>>,
     /// Values by epoch, for each metric.
     curves: BTreeMap<String, BTreeMap<u32, Vec<Option<f64>>>>,
-    /// Running time in milliseconds at which each of these epochs was validated, as differences.
+    /// Running time in milliseconds at which each of these epochs was validated, delta-encoded.
     validated: BTreeMap<u32, Vec<i64>>,
-    /// Running time in milliseconds, and the objective that was the best one from then on.
+    /// Running time in milliseconds, and the best objective value from then on.
     best_so_far: Vec<(u64, Option<f64>)>,
 }
 
 impl Trials {
-    /// The trials of a study.
     pub(super) fn of(study: &Study, past: &Past, view: &View) -> Self {
         let trials = &study.trials;
         let best = |trial: &Trial| trial.best;
@@ -48,7 +48,8 @@ impl Trials {
         let told = view.curves(&ranking);
         let told: Vec<&Trial> = trials.iter().filter(|trial| told.contains(&trial.id.0)).collect();
         let results = trials.iter().flat_map(|trial| &trial.results);
-        // One after the other: they are few, and named often.
+        // `extend` inserts one by one, which is cheaper than `collect` for few names with many
+        // repeats.
         let mut names: BTreeSet<&String> = BTreeSet::new();
         names.extend(results.flat_map(|result| result.metrics.keys()));
         let at_best = |name: &String| {

@@ -1,4 +1,4 @@
-//! Every unit that was committed and every try that failed, as columns; or as many as a figure can show.
+//! Committed units and failed attempts in columnar form, downsampled if a figure cannot show all.
 
 use super::numbers::{differences, short};
 use super::past::{Done, Failed, Past};
@@ -9,41 +9,42 @@ use std::collections::BTreeMap;
 use wallaby_core::ids::SlotId;
 use wallaby_core::unit::{Step, Unit};
 
-/// The committed units in order of their start, and the failed tries in the journal's order.
+/// The committed units in order of their start, and the failed attempts in the journal's order.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub(super) struct Units {
     /// Names of the slots in order: their numbers on a single node, `NODE.INDEX` on several.
     slots: Vec<String>,
     /// How many units there are in all.
     count: usize,
-    /// Into how many cells the time of a slot is cut if only the longest unit of each cell is here, else 0.
+    /// The number of time buckets per slot if only the longest unit of each bucket is included,
+    /// else 0.
     cells: usize,
     slot: Vec<usize>,
     trial: Vec<u32>,
     epoch: Vec<u32>,
     /// −1 is the validation.
     partition: Vec<i64>,
-    /// Running time in milliseconds, as differences.
+    /// Running time in milliseconds, delta-encoded.
     start: Vec<i64>,
     millis: Vec<u64>,
     loss: Vec<Option<f64>>,
-    /// As differences.
+    /// Delta-encoded.
     term: Vec<i64>,
-    /// The number of the assignment within its term, as differences.
+    /// The number of the assignment within its term, delta-encoded.
     attempt: Vec<i64>,
-    /// Which try of the unit it was, by place, where it was not the first.
+    /// The number of attempts of each retried unit, by its index.
     retried: BTreeMap<usize, u32>,
     failed: Vec<FailedTry>,
 }
 
-/// A try that failed.
+/// A failed attempt.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 struct FailedTry {
     slot: usize,
     trial: u32,
     epoch: u32,
     partition: i64,
-    /// Running time in milliseconds at which it was given up.
+    /// Running time in milliseconds at which it failed.
     at: u64,
     why: String,
 }
@@ -83,13 +84,12 @@ impl Units {
         }
     }
 
-    /// Names of the slots.
     pub(super) fn slots(&self) -> &[String] {
         &self.slots
     }
 }
 
-/// As the live view names them, where there is one node.
+/// Slot names. On a single node they match the live view's.
 fn names(slots: &[SlotId]) -> Vec<String> {
     let one_node = slots.windows(2).all(|pair| pair[0].node == pair[1].node);
     let name = |slot: &SlotId| match one_node {

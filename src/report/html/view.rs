@@ -1,28 +1,29 @@
-//! What somebody looks at of a study. Of very many trials and units a figure cannot show more than some.
+//! Selects the trials and units that the figures show, downsampling very large studies.
 
 use super::past::{Done, Past};
 use std::collections::BTreeSet;
 use wallaby_core::ids::SlotId;
 
-/// So many trials have curves in a brief view: the best half of these, and of the others some.
+/// How many curves a downsampled view has: half are the best trials, half an even sample of the
+/// rest.
 const TRIALS_MAX: usize = 1000;
 
-/// About so many units are in a brief view.
+/// The approximate number of units in a downsampled view.
 const UNITS_MAX: usize = 6000;
 
-/// The part of a study that is told; by default all of it.
+/// The part of a study to include; by default all of it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct View {
-    /// Whether only as much is told as figures can show.
+    /// Whether to include only as much as the figures can show.
     pub(crate) is_brief: bool,
-    /// The running time in milliseconds whose units are looked at.
+    /// The range of running time, in milliseconds, whose units are shown.
     pub(crate) window: Option<(u64, u64)>,
-    /// Trials that are told whole in any case.
+    /// Trials that are always included in full.
     pub(crate) trials: BTreeSet<u32>,
 }
 
 impl View {
-    /// Of all trials, the best one first, those whose curves are told.
+    /// The trials whose curves are included. `ranking` lists all trials, best first.
     pub(super) fn curves(&self, ranking: &[u32]) -> BTreeSet<u32> {
         if !self.is_brief || ranking.len() <= TRIALS_MAX {
             return ranking.iter().copied().collect();
@@ -32,8 +33,9 @@ impl View {
         best.iter().copied().chain(some).chain(self.trials.iter().copied()).collect()
     }
 
-    /// Leaves those of the units that are told. If there are too many, the time of a slot is cut into cells,
-    /// and the longest unit that begins in each of them stays; tells how many cells, else 0.
+    /// Keeps the units to show. If there are too many, each slot's time is split into buckets, and
+    /// only the longest unit that starts in each is kept. Returns the number of buckets per slot,
+    /// or 0 if none were needed.
     pub(super) fn thin(&self, units: &mut Vec<&Done>, slots: &[SlotId], past: &Past) -> usize {
         if !self.is_brief || units.len() <= UNITS_MAX {
             return 0;
@@ -57,7 +59,7 @@ impl View {
             let most = &mut longest[cell(unit)];
             *most = Some(unit.millis).max(*most);
         }
-        // Of equals the first one.
+        // Ties go to the first unit.
         units.retain(|unit| {
             let is_first = longest[cell(unit)].take_if(|most| *most == unit.millis).is_some();
             is_first || is_marked(unit)

@@ -1,5 +1,5 @@
-//! One JSON object a line on standard output, for scripts. Every object has `event` and `at`
-//! (milliseconds since the Unix epoch); fields are added over time, never renamed.
+//! JSON Lines progress on standard output, for scripts. Every object has `event` and `at`
+//! (milliseconds since the Unix epoch). Fields may be added, but are never renamed.
 
 use super::Progress;
 use crate::format::json;
@@ -12,18 +12,18 @@ use wallaby_core::record::{Conclusion, Decision, End, Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::unit::Step;
 
-/// Writes events as they come.
+/// Writes one JSON event per record.
 pub(crate) struct Events<W>(pub(crate) W);
 
 impl<W: Write + Send> Progress for Events<W> {
     fn entry(&mut self, study: &Study, entry: &Entry) {
         let Some(event) = event(study, &entry.record) else { return };
-        // A reader that has gone away is no reason to stop the study.
+        // A closed pipe must not stop the study.
         let _ = writeln!(self.0, "{}", stamped(event, entry.at));
     }
 }
 
-/// The line of an event that no record tells, and that happens now.
+/// The line for an event that has no journal record, with the current time.
 pub(crate) fn event_now(event: Json) -> String {
     format!("{}\n", stamped(event, Clock::start().now()))
 }

@@ -1,8 +1,8 @@
-//! The live view of a run on a terminal: progress, the best so far and a line for each slot, drawn
-//! in place; what is out of the ordinary scrolls away above it, as plain lines would.
+//! The live terminal view of a run: a progress bar, the best trial and a line per slot, redrawn in
+//! place. Notices of unusual events scroll above it.
 //!
-//! Drawing happens on a thread of its own, a few times a second and only if something changed, so
-//! that a slow or stopped terminal delays nobody.
+//! A separate thread draws a few times per second, and only after a change, so that a slow or
+//! stopped terminal never delays the study.
 
 mod board;
 mod layout;
@@ -27,18 +27,18 @@ use wallaby_actors::clock::Clock;
 use wallaby_core::record::Entry;
 use wallaby_core::study::Study;
 
-/// The shortest time from one frame to the next.
+/// The minimum time between frames.
 const FRAME: Duration = Duration::from_millis(100);
 
-/// How long after the process has gone on its signal may still be on the way.
+/// How long SIGCONT may take to be delivered after the process resumes.
 const SIGNAL: Duration = Duration::from_millis(10);
 
-/// The terminal, shared by the view and by those who have something to say beside it.
+/// The terminal, shared between the live view and other code that prints.
 #[derive(Clone)]
 pub(crate) struct Stage(Arc<Mutex<Screen>>);
 
 impl Stage {
-    /// The terminal behind standard output; `None` if it is none, or one that cannot be drawn on.
+    /// The terminal on standard output. `None` if stdout is not a terminal, or is a dumb one.
     pub(crate) fn of_stdout() -> Option<Self> {
         let term = Term::buffered_stdout();
         let able = term.is_term() && !console::is_dumb();
@@ -46,7 +46,7 @@ impl Stage {
         able.then(|| Self(Arc::new(Mutex::new(screen))))
     }
 
-    /// Takes the view away while `say` writes; it comes back with the next frame.
+    /// Erases the view while `say` prints. The next frame redraws it.
     pub(crate) fn aside<T>(&self, say: impl FnOnce() -> T) -> T {
         let mut screen = self.lock();
         let size = screen.size();
@@ -54,11 +54,11 @@ impl Stage {
         say()
     }
 
-    /// From now on the message of a panic is not drawn over.
+    /// Installs a panic hook that erases the view first, so that the message is not overdrawn.
     pub(crate) fn make_way_for_panics(&self) {
         let (stage, before) = (self.clone(), std::panic::take_hook());
         std::panic::set_hook(Box::new(move |panic| {
-            // Who panics while drawing holds the lock already.
+            // A thread that panics while drawing already holds the lock.
             let screen = stage.0.try_lock().map(|mut screen| {
                 let size = screen.size();
                 screen.erase(size);
@@ -70,24 +70,24 @@ impl Stage {
     }
 
     fn lock(&self) -> MutexGuard<'_, Screen> {
-        // The screen of a frame that panicked is still a screen.
+        // The screen remains usable after a panic in a frame.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// What changes while a study runs and is in no record.
+/// The live state of a running study that is not in the journal.
 #[derive(Clone)]
 pub(crate) struct Surroundings {
-    /// What the slots run, each by its number.
+    /// The units in flight, identified by slot index.
     pub(crate) running: watch::Receiver<Vec<Running>>,
-    /// Whether a pause was asked for.
+    /// Whether a pause has been requested.
     pub(crate) pausing: watch::Receiver<bool>,
-    /// The names of the slots by their numbers; none if there is nothing to say beyond the number.
+    /// Slot names by index. Empty if the index suffices.
     pub(crate) places: watch::Receiver<Vec<String>>,
 }
 
 impl Surroundings {
-    /// Of a study on one node.
+    /// For a study on a single node.
     pub(crate) fn of_node(
         running: watch::Receiver<Vec<Running>>,
         pausing: watch::Receiver<bool>,
@@ -96,7 +96,7 @@ impl Surroundings {
     }
 }
 
-/// The view of a running study. Dropped, it leaves the terminal without a trace of itself.
+/// The live view of a running study. Dropping it erases the view.
 pub(crate) struct Live {
     board: Arc<Mutex<Board>>,
     stop: Option<Sender<()>>,
@@ -104,7 +104,7 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    /// Begins to show `study`, as run on so many slots.
+    /// Starts the render thread for `study`, which runs on `slots` slots.
     pub(crate) fn start(
         stage: Stage,
         study: &Study,
@@ -122,7 +122,7 @@ impl Live {
             last: None,
         };
         let thread = std::thread::Builder::new().name("wallaby-view".to_owned());
-        // Without a thread there is no view, and the study runs all the same.
+        // If the thread cannot start, the study runs without a view.
         let thread = thread.spawn(move || artist.work(&stopped)).ok();
         Self { board, stop: Some(stop), thread }
     }
@@ -138,22 +138,22 @@ impl Drop for Live {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            // A panic of that thread was told when it happened.
+            // The panic hook has already reported any panic of that thread.
             let _ = thread.join();
         }
     }
 }
 
-/// Becomes true each time the process was stopped and goes on.
+/// A flag that is set whenever the process receives SIGCONT.
 fn continued() -> Arc<AtomicBool> {
     let continued = Arc::new(AtomicBool::new(false));
     #[cfg(unix)]
-    // Without it the view draws over what the shell wrote, which is no reason to stop the study.
+    // On failure the view may overdraw the shell's output, which must not stop the study.
     let _ = signal_hook::flag::register(signal_hook::consts::SIGCONT, Arc::clone(&continued));
     continued
 }
 
-/// Draws frame after frame.
+/// The state of the render thread.
 struct Artist {
     stage: Stage,
     board: Arc<Mutex<Board>>,
@@ -183,7 +183,7 @@ impl Artist {
         }
     }
 
-    /// Draws what has changed; the last frame leaves only the news.
+    /// Redraws if anything changed. The last frame erases the view and leaves only the notices.
     fn frame(&mut self, clock: &mut Clock, last: bool) {
         let mut screen = self.stage.lock();
         let size = screen.size();

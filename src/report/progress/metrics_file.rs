@@ -1,4 +1,4 @@
-//! `metrics.csv` in the run folder: a line for each validated epoch, written as they come.
+//! `metrics.csv` in the run folder: one line per validated epoch, appended as the study runs.
 
 use super::Progress;
 use crate::error::Error;
@@ -18,7 +18,7 @@ pub(crate) struct MetricsFile {
 }
 
 impl MetricsFile {
-    /// Writes what the study has so far, and goes on from there.
+    /// Writes the study's results so far, and opens the file for appending.
     pub(crate) fn open(folder: &RunFolder, study: &Study, metrics: &[&str]) -> Result<Self, Error> {
         folder.write("metrics.csv", metrics_csv(study, metrics).as_bytes())?;
         let path = folder.join("metrics.csv");
@@ -34,7 +34,7 @@ impl Progress for MetricsFile {
         let trial = study.trial(commit.unit.trial).filter(|_| commit.unit.step == Step::Validate);
         if let Some((trial, result)) = trial.and_then(|trial| Some((trial, trial.results.last()?)))
         {
-            // The journal has it too; the file is written anew at the end.
+            // Errors are ignored: the file is rewritten from the journal at the end.
             let _ = self.file.write_all(line(trial, result, &self.names).as_bytes());
         }
     }

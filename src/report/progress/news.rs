@@ -1,11 +1,11 @@
-//! What happens to a study out of the ordinary, in words: the same on a terminal as in a file.
+//! One-line notices of unusual events, shared by the live view and the plain output.
 
 use wallaby_core::ids::Epoch;
 use wallaby_core::record::{End, Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::unit::Failure;
 
-/// A line for a failure, a roll-back, or a trial that ends early; none for anything else.
+/// The notice for a new warning, a failure, a rollback or a trial that ends early.
 pub(crate) fn news(study: &Study, entry: &Entry) -> Option<String> {
     match &entry.record {
         Record::UnitCommitted(commit) => {

@@ -1,26 +1,25 @@
-//! How far a study is, and how long it will still take at the pace of this process: what an
-//! earlier process did says nothing about the slots of this one.
+//! Estimates a study's progress and remaining time. Uses only this process's throughput, since an
+//! earlier process may have had other slots.
 
 use wallaby_core::study::Study;
 
-/// Measures from the first look on.
+/// Measures throughput from its first update.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// Work done and running time at the first look.
+    /// Work done and running time at the first update.
     start: Option<(f64, u64)>,
 }
 
-/// How far a study is.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Mark {
-    /// The part that is done, 0 to 1.
+    /// The fraction done, from 0 to 1.
     pub(crate) done: f64,
-    /// How long the rest will take; unknown before anything was done.
+    /// `None` until some work has been done.
     pub(crate) seconds_left: Option<f64>,
 }
 
 impl Pace {
-    /// Where the study stands now.
+    /// The current estimate. The first call sets the baseline.
     pub(crate) fn look(&mut self, study: &Study) -> Mark {
         let (done, all) = study.extent();
         let (done_before, millis_before) = *self.start.get_or_insert((done, study.active_millis));

@@ -1,5 +1,4 @@
-//! Plain lines on standard output: one for each finished epoch of a trial, and for everything
-//! out of the ordinary.
+//! Plain-text progress on standard output: one line per finished epoch, and one per notice.
 
 use super::Progress;
 use super::news::news;
@@ -12,7 +11,7 @@ use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
 use wallaby_core::unit::Step;
 
-/// Writes lines as they come.
+/// Reports progress line by line.
 pub(crate) struct Plain<W> {
     out: W,
     pace: Pace,
@@ -24,7 +23,7 @@ impl<W: Write + Send> Plain<W> {
     }
 
     fn line(&mut self, line: &str) {
-        // A reader that has gone away is no reason to stop the study.
+        // A closed pipe must not stop the study.
         let _ = writeln!(self.out, "{line}");
     }
 

@@ -1,4 +1,4 @@
-//! What went wrong in a study, for closing lines, `status` and `show`.
+//! Summarises a study's failures and warnings, for the closing lines, `status` and `show`.
 
 use crate::format::text::listed;
 use crate::run::code::python_host::{HostKind, PythonHost};
@@ -16,7 +16,7 @@ pub(crate) fn failure_lines(groups: &[FailureGroup], study: &str) -> Vec<String>
     failure_lines_for(groups, study, None)
 }
 
-/// The same, with only such advice as works for a study with this `host`.
+/// Like [`failure_lines`], with advice that suits the study's Python `host`.
 fn failure_lines_for(
     groups: &[FailureGroup],
     study: &str,

@@ -1,4 +1,4 @@
-//! For `--quiet`: nothing but what went wrong, on standard error.
+//! Progress for `--quiet`: only failures, on standard error.
 
 use super::Progress;
 use super::news::news;
@@ -7,7 +7,7 @@ use wallaby_core::record::{Entry, Record};
 use wallaby_core::study::Study;
 use wallaby_core::unit::Failure;
 
-/// Writes a line for each failed unit; one that was lost with its process is no damage.
+/// Writes a line for each failed unit, except units lost with their process, which are retried.
 pub(crate) struct Warnings<W>(pub(crate) W);
 
 impl<W: Write + Send> Progress for Warnings<W> {
@@ -17,7 +17,7 @@ impl<W: Write + Send> Progress for Warnings<W> {
             _ => false,
         };
         if let Some(news) = news(study, entry).filter(|_| failed) {
-            // A reader that has gone away is no reason to stop the study.
+            // A closed pipe must not stop the study.
             let _ = writeln!(self.0, "wallaby: {news}");
         }
     }

@@ -1,11 +1,11 @@
-//! Whether the file and the name that a study starts from exist. Runs nothing.
+//! Checks that a study's entry point exists, without running it.
 
 use std::path::Path;
 use wallaby_core::models::Models;
 use wallaby_core::value::Value;
 use wallaby_programs::FOLDER;
 
-/// What is missing, in words.
+/// An error message for the first missing file, function or class.
 pub(crate) fn missing(models: &Models) -> Option<String> {
     models.0.iter().find_map(|model| {
         let text = |name: &str| model.get(name).and_then(Value::as_text);
@@ -19,7 +19,7 @@ pub(crate) fn missing(models: &Models) -> Option<String> {
     })
 }
 
-/// A file, or a name in it.
+/// Checks a `FILE:NAME` entry point.
 fn missing_in_python(key: &str, word: &str, place: &str, folder: &str) -> Option<String> {
     let Some((file, name)) = place.rsplit_once(':') else {
         let problem = "expected a file and a name in it, such as \"train.py:Digits\"";
@@ -29,7 +29,7 @@ fn missing_in_python(key: &str, word: &str, place: &str, folder: &str) -> Option
     let Ok(text) = std::fs::read_to_string(&path) else {
         return Some(format!("model.{key} = {place:?}: {} cannot be read", path.display()));
     };
-    // It may come from elsewhere, so any mention will do.
+    // The name may be imported, so any mention counts.
     (!text.contains(name)).then(|| {
         let path = path.display();
         format!("model.{key} = {place:?}: {path} has no {name}, expected `{word} {name}` in it")

@@ -38,7 +38,7 @@ pub(crate) fn default_share(file: &StudyFile, machine: &Machine) -> Option<Strin
     })
 }
 
-/// Fails, with both figures, unless one of the nodes can run a trial.
+/// Fails, showing the request and the capacities, unless some node can run a trial.
 pub(crate) fn require(request: &Request, nodes: &[(&str, Capacity)]) -> Result<(), Error> {
     if nodes.iter().any(|(_, capacity)| capacity.fits(request, &[]) > 0) {
         return Ok(());

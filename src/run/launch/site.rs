@@ -1,4 +1,5 @@
-//! What this machine gives a study's units: devices, memory, and a place for users' programs.
+//! The resources that this machine gives a study's units: devices, memory, and a folder for user
+//! code.
 
 use super::{Execution, program_of, source_of};
 use crate::error::Error;
@@ -19,10 +20,10 @@ use wallaby_programs::Machine;
 use wallaby_train::executor::{Memory, StudyData};
 use wallaby_train::{Devices, Hosting, Registry};
 
-/// The environment variable that injects faults, for tests of the real program.
+/// The environment variable that injects faults, for end-to-end tests.
 const FAULTS: &str = "WALLABY_FAULTS";
 
-/// See the module. Clones share the resources.
+/// This machine's resources. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Site {
     pub(crate) devices: Devices,
@@ -44,12 +45,12 @@ impl Site {
         Ok(Self { devices, memory, slots, machine, projects: std::env::temp_dir() })
     }
 
-    /// Fails if one trial of the study needs more than there is.
+    /// Fails if one trial needs more resources than this machine has.
     pub(crate) fn require_resources(&self, file: &StudyFile) -> Result<(), Error> {
         self.machine.iter().try_for_each(|machine| resources::local_slots(file, machine).map(drop))
     }
 
-    /// `source` restores a missing blob.
+    /// Builds a study's executor. `source` restores a missing blob.
     pub(crate) fn execution(
         &self,
         creation: &Creation,
@@ -110,7 +111,7 @@ fn required_metrics(spec: &Spec) -> Vec<String> {
     metrics
 }
 
-/// What the trainers of a study work with on this machine alone.
+/// The executor for a study that runs on this machine alone.
 pub(crate) fn local_execution(
     creation: &Creation,
     file: &StudyFile,
@@ -121,7 +122,7 @@ pub(crate) fn local_execution(
     if let Some(program) = program_of(file)
         && file.data.spec.source.confined_to.is_some()
     {
-        // It would have the rights of this process.
+        // User code would run with this process's privileges.
         let why = "a node does not run user code for this; `wallaby fetch` downloads the study";
         return Err(Error::Unfit(format!("model.{program}: {why}")));
     }

@@ -1,4 +1,4 @@
-//! The study that a file without mistakes describes: defaults, overrides, canonical form.
+//! The effective study of a valid file: defaults, overrides and the canonical form.
 
 use super::*;
 use wallaby_core::space::{Domain, Scale};

@@ -1,4 +1,4 @@
-//! Every mistake in its exact words: from TOML, from JSON, from overrides.
+//! The exact error messages for TOML, JSON and overrides.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn messages(text: &str, name: &str, overrides: &[&str]) -> String {
     parse(text, name, overrides).unwrap_err().to_string()
 }
 
-/// Each case: a line of the study, what it is replaced by, the message.
+/// Each case is a line of the study, its replacement, and the expected message.
 fn assert_messages(cases: &[(&str, &str, &str)]) {
     for (old, new, expected) in cases {
         assert_eq!(messages(&study_with(old, new), "s.toml", &[]), *expected, "{new}");

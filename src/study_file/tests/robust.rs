@@ -1,11 +1,11 @@
-//! Whatever stands in a study file: an answer, never a panic.
+//! Property tests: any input gives a study or errors, never a panic.
 
 use super::*;
 use crate::study_file::section::SECTIONS;
 use proptest::prelude::*;
 use serde_json::{Map, Value as Json, json};
 
-/// Keys that mean something somewhere, and one that does not.
+/// Valid keys from all sections, and one invalid key.
 fn any_key() -> impl Strategy<Value = String> {
     let sections = SECTIONS
         .iter()
@@ -38,7 +38,7 @@ fn any_tree() -> impl Strategy<Value = Json> {
     })
 }
 
-/// A sound study in which some keys are given any value at all.
+/// A valid study in which some keys have arbitrary values.
 fn any_spoilt_study() -> impl Strategy<Value = Json> {
     let places = SECTIONS
         .iter()
@@ -62,7 +62,7 @@ fn any_spoilt_study() -> impl Strategy<Value = Json> {
     })
 }
 
-/// A study that parses is one that survives its canonical form.
+/// Parsing must fail with errors, or give a study that round-trips through its canonical form.
 fn check(text: &str, name: &str, overrides: &[&str]) {
     match parse(text, name, overrides) {
         Ok(study) => {

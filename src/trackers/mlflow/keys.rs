@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// MLflow's limit is 250; the rest is for a number.
+/// MLflow's limit is 250; the rest is reserved for a disambiguating suffix.
 const LENGTH_MAX: usize = 240;
 
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl Keys {
     }
 }
 
-/// A key is also a relative path on the server.
+/// Makes a name valid as a key, which is also a relative path on the server.
 fn accepted(name: &str) -> String {
     let name = name.replace('@', "_at_");
     let letter = |it: char| if it.is_alphanumeric() || "-. :/".contains(it) { it } else { '_' };

@@ -18,7 +18,7 @@ const VALUE_MAX: usize = 500;
 const STUDY_TAG: &str = "wallaby.study";
 const TRIAL_TAG: &str = "wallaby.trial";
 
-/// What the server has of a run.
+/// The server's state of one run.
 #[derive(Default)]
 struct Run {
     id: String,
@@ -109,7 +109,7 @@ impl<'a> Runs<'a> {
         Ok(Run::of(&self.server.post("runs/create", &run)?["run"]))
     }
 
-    /// Returns a warning if the server cannot take the event by its configuration.
+    /// Logs one event. Returns a warning if the server's configuration does not support it.
     pub(super) fn log(
         &mut self,
         event: &Event,
@@ -118,7 +118,8 @@ impl<'a> Runs<'a> {
         match event {
             Event::Started { trial, config, at } => self.start(*trial, config, *at, keys)?,
             Event::Validated { trial, epoch, metrics, at } => {
-                // Keys depend on the names before them, logged or not.
+                // Keys depend on the names seen before, so map them even if this epoch is already
+                // logged.
                 let metrics = as_json(metrics, *epoch, *at, keys);
                 if let Some(run) = self.trials.get(trial).filter(|run| run.last_epoch < *epoch) {
                     self.batch(run, "metrics", &metrics)?;

@@ -8,7 +8,6 @@ use std::ffi::OsString;
 use std::path::Path;
 use wallaby_http::{Payload, Request, encoded, redacted};
 
-/// A request that has failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub(super) struct Failure {
@@ -97,7 +96,7 @@ impl Server {
         let found = match find() {
             Err(failure) if failure.is("RESOURCE_DOES_NOT_EXIST") && id.is_none() => {
                 match self.post("experiments/create", &json!({"name": name})) {
-                    // Another study may have been faster.
+                    // Another study may have created it concurrently.
                     Err(failure) if !failure.is("RESOURCE_ALREADY_EXISTS") => Err(failure),
                     _ => find(),
                 }
@@ -129,7 +128,7 @@ impl Server {
         Some(format!("{}/{ROUTE}/{}", self.url, path.trim_matches('/')))
     }
 
-    /// Uploads a file, or a folder with all that is in it, to `url`.
+    /// Uploads a file, or a folder recursively, to `url`.
     pub(super) fn upload(&self, path: &Path, url: &str) -> Result<(), Failure> {
         if !path.is_dir() {
             return self.send("PUT", url, Payload::File(path)).map(drop);

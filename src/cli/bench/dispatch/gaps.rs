@@ -1,5 +1,5 @@
-//! How long a slot stands idle between two units: a study whose model waits instead of computing,
-//! on the real actors, with checkpoints and journal on disk.
+//! Measures a slot's idle time between consecutive units. The model sleeps instead of computing;
+//! the actors, checkpoints and journal are real and on disk.
 
 use crate::error::Error;
 use crate::report::observer::Observer;
@@ -19,13 +19,13 @@ use wallaby_core::parameter::Parameter;
 use wallaby_data::PartitionRows;
 use wallaby_train::{Family, Metrics, Registry, Trained, Unit, UnitError};
 
-/// About how long one measurement takes.
+/// The approximate duration of one measurement.
 const SECONDS: u64 = 10;
 
-/// The fewest gaps between units that a measurement rests on.
+/// The minimum number of gaps between units to sample.
 const GAPS_MIN: u64 = 200;
 
-/// What was measured.
+/// Dispatch latency for one unit duration.
 pub(crate) struct Measured {
     pub(crate) unit_millis: u64,
     /// How many units ran.
@@ -34,11 +34,12 @@ pub(crate) struct Measured {
     pub(crate) p50_millis: f64,
     /// 99th percentile of the same.
     pub(crate) p99_millis: f64,
-    /// The part of the slots' time in which nothing ran.
+    /// The fraction of slot time in which nothing ran.
     pub(crate) idle: f64,
 }
 
-/// Measures with units of `unit_millis` on `slots` slots; `None` if a signal ended it.
+/// Measures with units of `unit_millis` on `slots` slots. Returns `None` if interrupted by a
+/// signal.
 pub(crate) fn measure(slots: u32, unit_millis: u64) -> Result<Option<Measured>, Error> {
     let waiter =
         Arc::new(Waiter { wait: Duration::from_millis(unit_millis), runs: Mutex::default() });
@@ -46,9 +47,9 @@ pub(crate) fn measure(slots: u32, unit_millis: u64) -> Result<Option<Measured>, 
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(|error| Error::Unexpected(error.to_string()))?;
     let whole = runtime.block_on(async {
-        // Before the folder, so that none is left behind.
+        // Install the handlers before creating the folder, so that it is always removed.
         let signals = Signals::listen().map_err(|error| Error::Unexpected(error.to_string()))?;
-        // Beside the runs, on the disk that runs are on.
+        // Use the working directory, to measure the disk that real runs use.
         let folder = Scratch::new(Path::new("."))?;
         run(&folder, slots, unit_millis, &waiter, signals).await
     })?;
@@ -57,10 +58,10 @@ pub(crate) fn measure(slots: u32, unit_millis: u64) -> Result<Option<Measured>, 
     Ok(whole.then(|| evaluate(unit_millis, &runs)))
 }
 
-/// A model that takes its time and notes when.
+/// A model family that sleeps and records when each unit ran.
 struct Waiter {
     wait: Duration,
-    /// Begin and end of each unit, by the name of its slot's thread.
+    /// The start and end of each unit, keyed by the name of its slot's thread.
     runs: Mutex<BTreeMap<String, Vec<(Instant, Instant)>>>,
 }
 
@@ -86,7 +87,7 @@ impl Family for Waiter {
 
     fn train(&self, unit: &Unit<'_>, _: &dyn PartitionRows) -> Result<Trained, UnitError> {
         let metrics = self.unit();
-        // A state of ordinary size that differs from unit to unit.
+        // A checkpoint of typical size that differs for each unit.
         let state = unit.unit_seed.0.repeat(8 << 10);
         Ok(Trained { state, metrics })
     }
@@ -96,7 +97,7 @@ impl Family for Waiter {
     }
 }
 
-/// Whether it came to its end.
+/// Runs the study. Returns `false` if interrupted by a signal.
 async fn run(
     folder: &Scratch,
     slots: u32,

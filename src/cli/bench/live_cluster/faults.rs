@@ -1,4 +1,4 @@
-//! How soon nodes that die or stand still are noticed, and their work goes on elsewhere.
+//! Measures how soon crashed or frozen nodes are detected, and their units run elsewhere.
 
 use super::local::{Local, leader};
 use super::row::{Row, spread};
@@ -13,29 +13,29 @@ use wallaby_core::ids::{Moment, NodeId};
 use wallaby_core::record::{Entry, Record};
 use wallaby_core::unit::{Failure, Unit};
 
-/// How often each fault is made.
+/// How many times each fault is injected.
 const TIMES: usize = 5;
 
-/// How long it is waited for all that follows a fault.
+/// How long to wait for the cluster to recover from a fault.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What a node suffers.
+/// The fault injected into a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     Kill,
     Freeze,
 }
 
-/// Milliseconds; `None` for what did not happen in time.
+/// Latencies in milliseconds; `None` if the event did not happen before the timeout.
 #[derive(Debug, Default)]
 struct Seen {
     /// From the fault to the record that the unit was lost.
     recorded: Option<f64>,
-    /// From the fault to another node's word.
+    /// From the fault until another node stops reporting the victim as alive.
     not_alive: Option<f64>,
-    /// From the record to the start of the try that counts.
+    /// From that record to the start of the successful attempt.
     again: Option<f64>,
-    /// Whether the unit's trial had to go back to an older checkpoint first.
+    /// Whether the unit's trial was first rolled back to an older checkpoint.
     rolled_back: bool,
 }
 
@@ -54,7 +54,7 @@ impl Seen {
 /// Kills trainers, then leaders, then freezes trainers.
 ///
 /// # Errors
-/// The cluster does not become whole again, or the study does not go on.
+/// The cluster does not recover, or the study makes no progress.
 pub(super) async fn measure(
     local: &mut Local,
     study: &str,
@@ -67,7 +67,7 @@ pub(super) async fn measure(
         tell(&format!("kill -9 of the leader, {time} of {TIMES}"));
         elections.extend(kill_leader(local, study).await?);
     }
-    // Last: the clock of a node that was frozen stands still meanwhile, and it may come to lead.
+    // Freeze last: a frozen node's clock falls behind, and that node may later become leader.
     let frozen = hurt_trainers(local, study, Fault::Freeze, tell).await?;
     for (name, seen, goal) in [("kill -9", &killed, 1500.0), ("SIGSTOP", &frozen, 2000.0)] {
         let recorded = all(seen, |seen| seen.recorded);
@@ -107,7 +107,7 @@ async fn hurt_trainers(
     Ok(seen)
 }
 
-/// Hurts a node that does not lead in the middle of a unit, and watches the leader notice.
+/// Injects `fault` into a non-leader in the middle of a unit, and times the leader's reaction.
 async fn hurt_trainer(local: &mut Local, study: &str, fault: Fault) -> Result<Seen, Error> {
     let nodes = local.whole().await?;
     let leader = leader(&nodes)?;
@@ -127,7 +127,7 @@ async fn hurt_trainer(local: &mut Local, study: &str, fault: Fault) -> Result<Se
     Ok(seen)
 }
 
-/// Watches until all has been seen, or the patience is at its end.
+/// Polls until the victim is reported as down and its unit has run again, or until the timeout.
 async fn watch(onlooker: &Client, tail: &mut Tail, victim: &RunningInfo, began: Instant) -> Seen {
     let mut seen = Seen::default();
     let mut loss = Loss::of(victim.slot.node);
@@ -155,7 +155,7 @@ fn is_alive(nodes: &[NodeInfo], name: &str) -> bool {
     nodes.iter().any(|node| node.name == name && node.state == NodeState::Alive)
 }
 
-/// What the records tell of a unit that a node takes with it. Pure.
+/// Tracks a unit that was lost with its node through the journal records. Does no I/O.
 #[derive(Debug)]
 struct Loss {
     node: NodeId,
@@ -191,7 +191,7 @@ impl Loss {
     }
 }
 
-/// Waits for a unit to begin on a node whose number suits.
+/// Waits for a unit to start on a node whose id satisfies `suits`.
 async fn begins_a_unit(
     local: &Local,
     study: &str,
@@ -217,7 +217,7 @@ async fn begins_a_unit(
     Err(Error::TimedOut(format!("no unit of {study} began within {} s", DEADLINE.as_secs())))
 }
 
-/// Kills the leader; the milliseconds until another node gives out a record of the next term.
+/// Kills the leader. Returns the milliseconds until another node serves a record of the next term.
 async fn kill_leader(local: &mut Local, study: &str) -> Result<Option<f64>, Error> {
     let nodes = local.whole().await?;
     let victim = leader(&nodes)?.name.clone();

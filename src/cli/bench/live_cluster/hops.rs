@@ -1,4 +1,4 @@
-//! How fast blobs move: brought to a node, and fetched from it as one node fetches from another.
+//! Measures blob throughput: upload to a node, and download over the node-to-node path.
 
 use super::local::Local;
 use super::row::{Row, median};
@@ -14,25 +14,25 @@ use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
-/// Megabytes (10⁶ bytes) of a blob, and how many are moved.
+/// Pairs of blob size in megabytes (10⁶ bytes) and number of transfers.
 const SIZES: [(usize, usize); 3] = [(1, 9), (10, 5), (100, 3)];
 
-/// With everything that takes long.
+/// The additional size that `--full` measures.
 const LARGEST: (usize, usize) = (1000, 1);
 
-/// This process as somebody who fetches.
+/// Makes this process a peer that fetches blobs.
 pub(super) struct Hops {
     store: Arc<BlobStore>,
     exchange: Exchange,
-    /// How many blobs were made, so that no two are the same.
+    /// The number of blobs generated so far; seeds the next one, so that all differ.
     made: u64,
 }
 
 impl Hops {
-    /// With a store of its own, on the disk of the nodes.
+    /// Opens a separate blob store on the same disk as the nodes.
     ///
     /// # Errors
-    /// No folder, or no secret.
+    /// The folder cannot be created, or the secret cannot be read.
     pub(super) fn new(local: &Local) -> Result<Self, Error> {
         let secret = Secret::read(local.secret_file()).map_err(ClusterError::from)?;
         let identity = Identity::new(&secret).map_err(ClusterError::from)?;
@@ -43,10 +43,10 @@ impl Hops {
         Ok(Self { store, exchange, made: 0 })
     }
 
-    /// Two rows for each size: there and back. What fails is told, and is a row without a value.
+    /// Returns two rows per size: upload and download. Failed transfers are logged and skipped.
     ///
     /// # Errors
-    /// The cluster does not say who its nodes are.
+    /// The list of nodes cannot be fetched.
     pub(super) async fn measure(
         &mut self,
         local: &Local,
@@ -76,7 +76,7 @@ impl Hops {
         Ok(rows)
     }
 
-    /// Megabytes a second of a new blob's way to a node and from there to here.
+    /// Uploads a new blob to a node and fetches it back. Returns both rates in MB/s.
     async fn there_and_back(
         &mut self,
         local: &Local,
@@ -102,7 +102,7 @@ impl Hops {
     }
 }
 
-/// Bytes that nothing makes smaller, others for every seed (Marsaglia, "Xorshift RNGs", 2003).
+/// Incompressible bytes that differ for each seed (Marsaglia, "Xorshift RNGs", 2003).
 fn noise(length: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {

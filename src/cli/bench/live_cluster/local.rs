@@ -1,4 +1,5 @@
-//! Three nodes on this machine, for the time of a measurement: ended and removed when dropped.
+//! A local three-node cluster for one measurement. Dropping it kills the nodes and removes the
+//! folder.
 
 use super::DEADLINE;
 use super::study::Made;
@@ -18,13 +19,13 @@ use wallaby_actors::cluster::api_types::{NodeInfo, Role};
 use wallaby_actors::cluster::operations;
 use wallaby_train::Registry;
 
-/// How many nodes, each of one slot; all of them vote.
+/// The number of nodes. Each has one slot and is a voter.
 pub(super) const NODES: u32 = 3;
 
-/// The variable that slows units down.
+/// The fault-injection variable, used here to slow units down.
 const FAULTS: &str = "WALLABY_FAULTS";
 
-/// A cluster of this process's children.
+/// A cluster whose nodes are child processes of this one.
 pub(super) struct Local {
     folder: DevFolder,
     config: ClusterConfig,
@@ -35,10 +36,11 @@ pub(super) struct Local {
 }
 
 impl Local {
-    /// Starts one in a new folder and waits until it is whole; `faults` as in `WALLABY_FAULTS`.
+    /// Starts a cluster in a new folder and waits until it is ready. `faults` sets
+    /// `WALLABY_FAULTS`.
     ///
     /// # Errors
-    /// The nodes do not become a cluster.
+    /// The nodes do not form a cluster.
     pub(super) async fn start(faults: &str) -> Result<Self, Error> {
         let scratch = Scratch::new(Path::new("."))?;
         let plan = Plan { nodes: NODES, voters: None, slots: 1, replicas: 2 };
@@ -55,13 +57,13 @@ impl Local {
     }
 
     fn launch(&mut self, node: NodeProcess) -> Result<(), Error> {
-        // Also if there are no faults: this process may have been given some.
+        // Set even when empty, to override a value inherited from this process.
         let child = node.start_with(&[(FAULTS, &self.faults)])?;
         self.children.push((node, child));
         Ok(())
     }
 
-    /// Waits until all nodes are alive and one of them leads.
+    /// Waits until all nodes are alive and there is a leader.
     pub(super) async fn whole(&mut self) -> Result<Vec<NodeInfo>, Error> {
         let nodes = self.folder.nodes()?;
         ready(&self.folder, &nodes, &mut self.children, DEADLINE).await
@@ -72,7 +74,7 @@ impl Local {
         &self.client
     }
 
-    /// A client that asks the node at this address and gives up at once.
+    /// A client that contacts only the node at `address` and does not retry.
     pub(super) fn client_of(&self, address: &str) -> Result<Client, Error> {
         let config = self.config_of(address);
         Ok(Client::new(config)?.with_patience(Duration::ZERO))
@@ -92,7 +94,7 @@ impl Local {
         self.scratch.join(name)
     }
 
-    /// Ends a node as the system does it.
+    /// Kills a node with SIGKILL.
     pub(super) fn kill(&mut self, name: &str) -> Result<(), Error> {
         let trouble = |error: std::io::Error| Error::Unexpected(format!("{name}: {error}"));
         let at = self.children.iter().position(|(node, _)| node.name() == name);
@@ -103,27 +105,27 @@ impl Local {
         Ok(())
     }
 
-    /// Starts a node that was killed, and waits until the cluster is whole.
+    /// Restarts a killed node and waits until the cluster is ready.
     pub(super) async fn revive(&mut self, name: &str) -> Result<(), Error> {
         self.launch(self.folder.node(name)?)?;
         self.whole().await.map(|_| ())
     }
 
-    /// Lets a node stand still.
+    /// Freezes a node with SIGSTOP.
     pub(super) fn freeze(&self, name: &str) -> Result<(), Error> {
         self.folder.node(name)?.signal(Signal::STOP).map(|_| ())
     }
 
-    /// Lets a node that stands still go on, and waits until the cluster is whole.
+    /// Resumes a frozen node with SIGCONT and waits until the cluster is ready.
     pub(super) async fn thaw(&mut self, name: &str) -> Result<(), Error> {
         self.folder.node(name)?.signal(Signal::CONT)?;
         self.whole().await.map(|_| ())
     }
 
-    /// Makes a study and hands it over.
+    /// Writes a synthetic study and submits it.
     ///
     /// # Errors
-    /// It cannot be written, or nobody takes it.
+    /// The study cannot be written, or the submission fails.
     pub(super) async fn submit(&self, made: &Made, registry: &Registry) -> Result<(), Error> {
         let file = made.write(&self.path(made.name))?;
         let prepared = prepare_quietly(read_study(&file, &[], registry)?)?;
@@ -131,7 +133,6 @@ impl Local {
         Ok(())
     }
 
-    /// Ends a study.
     pub(super) async fn cancel(&self, name: &str) -> Result<(), Error> {
         Ok(self.client.call(operations::cancel_study(name)).await?)
     }
@@ -140,7 +141,7 @@ impl Local {
 impl Drop for Local {
     fn drop(&mut self) {
         for (_, child) in &mut self.children {
-            // One that is gone already is as it should be, one that stands still is ended, too.
+            // Ignore errors: the child may have exited already. SIGKILL also ends a frozen one.
             let _ = child.kill();
         }
         for (_, child) in &mut self.children {
@@ -149,10 +150,10 @@ impl Drop for Local {
     }
 }
 
-/// Who leads.
+/// Finds the leader among `nodes`.
 ///
 /// # Errors
-/// Nobody does.
+/// There is no leader.
 pub(super) fn leader(nodes: &[NodeInfo]) -> Result<&NodeInfo, Error> {
     let leads = |node: &&NodeInfo| node.role == Role::Leader;
     let leader = nodes.iter().find(leads);

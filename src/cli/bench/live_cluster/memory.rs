@@ -1,4 +1,4 @@
-//! What the nodes hold in memory, as the system tells it.
+//! Measures the resident memory of the nodes.
 
 use super::local::{Local, leader};
 use super::row::Row;
@@ -8,7 +8,7 @@ use std::process::Command;
 /// A row for each node.
 ///
 /// # Errors
-/// The cluster does not say who its nodes are.
+/// The list of nodes cannot be fetched.
 pub(super) async fn measure(local: &Local) -> Result<Vec<Row>, Error> {
     let nodes = local.client().nodes().await?;
     let row = |node: &wallaby_actors::cluster::api_types::NodeInfo| {
@@ -18,20 +18,20 @@ pub(super) async fn measure(local: &Local) -> Result<Vec<Row>, Error> {
     Ok(nodes.iter().map(row).collect())
 }
 
-/// A row for the node that leads.
+/// A row for the leader.
 ///
 /// # Errors
-/// The cluster does not say who its nodes are, or nobody leads.
+/// The list of nodes cannot be fetched, or there is no leader.
 pub(super) async fn of_leader(local: &Local, name: &str) -> Result<Row, Error> {
     let nodes = local.client().nodes().await?;
     Ok(Row::new(name, resident(leader(&nodes)?.pid), "MB"))
 }
 
-/// Megabytes (10⁶ bytes) of a process.
+/// The resident set size of a process, in megabytes (10⁶ bytes).
 fn resident(pid: u32) -> Option<f64> {
     let kibibytes = match std::fs::read_to_string(format!("/proc/{pid}/status")) {
         Ok(status) => kibibytes(&status),
-        // Other systems have no such file, but this command.
+        // Systems without `/proc` have `ps`.
         Err(_) => {
             let output = Command::new("ps").args(["-o", "rss=", "-p", &pid.to_string()]).output();
             String::from_utf8(output.ok()?.stdout).ok()?.trim().parse().ok()

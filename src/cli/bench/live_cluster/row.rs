@@ -1,13 +1,13 @@
-//! What was measured, as a line of a table. Pure.
+//! A benchmark result as a table row. Does no I/O.
 
-/// One figure.
+/// One measurement.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Row {
     pub(crate) name: String,
-    /// `None` if it could not be taken.
+    /// `None` if it could not be measured.
     pub(crate) value: Option<f64>,
     pub(crate) unit: &'static str,
-    /// The most that is good enough.
+    /// The highest acceptable value.
     pub(crate) goal: Option<f64>,
 }
 
@@ -27,9 +27,10 @@ impl Row {
     }
 }
 
-/// Median and maximum of times in milliseconds, and how many were taken if that is not `wanted`.
+/// Rows for the median and maximum of `millis`. Their names give the sample count if it is not
+/// `wanted`.
 pub(super) fn spread(name: &str, millis: &[f64], wanted: usize, goal: f64) -> [Row; 2] {
-    // The longest of all is not known if some took longer than it was waited for.
+    // The maximum is unknown if any repetition timed out.
     let max = millis.iter().copied().reduce(f64::max).filter(|_| millis.len() >= wanted);
     let taken = match millis.len() {
         taken if taken == wanted => String::new(),
@@ -41,7 +42,7 @@ pub(super) fn spread(name: &str, millis: &[f64], wanted: usize, goal: f64) -> [R
     [row("median", median(millis)), row("max", max)]
 }
 
-/// The value in the middle; of two, the mean.
+/// The median; for an even count, the mean of the two middle values.
 pub(super) fn median(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);

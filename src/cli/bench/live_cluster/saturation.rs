@@ -1,4 +1,4 @@
-//! Whether nodes that are only slow are taken for dead.
+//! Measures false positives of the failure detector while all CPU cores are saturated.
 
 use super::EVERY;
 use super::local::Local;
@@ -13,14 +13,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use wallaby_actors::cluster::api_types::NodeState;
 
-/// How long.
 const TIME: Duration = Duration::from_secs(300);
 
-/// Threads that do nothing, as fast as they can, until this is dropped.
+/// Threads that spin until this is dropped.
 struct Busy(Arc<AtomicBool>);
 
 impl Busy {
-    /// One for each core.
+    /// Starts one thread per core.
     fn start() -> Self {
         let ended = Arc::new(AtomicBool::new(false));
         for _ in 0..available_parallelism().map_or(1, |cores| cores.get()) {
@@ -41,10 +40,10 @@ impl Drop for Busy {
     }
 }
 
-/// How often a node became anything but alive in the eyes of any node.
+/// Counts how often any node stopped reporting another as alive.
 ///
 /// # Errors
-/// The study does not begin.
+/// The study does not start.
 pub(super) async fn measure(local: &Local, study: &str) -> Result<Row, Error> {
     under_way(local, study, 3).await?;
     let onlookers = local.client().nodes().await?;
@@ -56,7 +55,7 @@ pub(super) async fn measure(local: &Local, study: &str) -> Result<Row, Error> {
     let (mut deaths, mut answers) = (0, 0_u64);
     while began.elapsed() < TIME {
         for (onlooker, client) in onlookers.iter().enumerate() {
-            // No answer is no word about anybody.
+            // A failed request says nothing about the other nodes.
             let Ok(nodes) = client.nodes().await else { continue };
             answers += 1;
             for node in nodes {

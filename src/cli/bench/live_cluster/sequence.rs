@@ -9,45 +9,45 @@ use crate::error::Error;
 use crate::system::signals::Signals;
 use wallaby_train::Registry;
 
-/// Few and quick units: whoever is killed is in the middle of one.
+/// A few short units, so that a killed node is always in the middle of one.
 pub(super) const QUICK: Made =
     Made { name: "quick", rows: 120, features: 4, hidden: "[8]", trials: 3 };
 
-/// Hardly any work: what is left is the cluster's.
+/// Almost no computation, so that only the cluster's overhead is measured.
 pub(super) const TINY: Made =
     Made { name: "tiny", rows: 60, features: 4, hidden: "[8]", trials: 6 };
 
-/// As little work, and all of its trials under way.
+/// Like [`TINY`], with 10,000 concurrent trials.
 pub(super) const MANY: Made =
     Made { name: "many", rows: 60, features: 4, hidden: "[8]", trials: 10_000 };
 
-/// 828,000 weights, each with the two moments of Adam, make a state of about 10 MB.
+/// 828,000 weights and their two Adam moments make a checkpoint of about 10 MB.
 pub(super) const LARGE: Made =
     Made { name: "large", rows: 60, features: 16, hidden: "[900, 900]", trials: 6 };
 
-/// Computes all the time.
+/// Keeps every slot computing.
 pub(super) const BUSY: Made =
     Made { name: "busy", rows: 6000, features: 32, hidden: "[128]", trials: 6 };
 
-/// What came of it.
+/// The results of the benchmark, possibly partial.
 pub(crate) struct Measured {
     pub(crate) rows: Vec<Row>,
-    /// Why there are no more rows, if something failed.
+    /// The error that ended the benchmark early, if any.
     pub(crate) trouble: Option<Error>,
 }
 
-/// Measures everything, and with `full` also what takes long; `tell` hears what comes next.
-/// `None` if a signal ended it.
+/// Runs all measurements; `full` adds the slow ones. Progress is reported through the callback.
+/// Returns `None` if interrupted by a signal.
 ///
 /// # Errors
-/// This process cannot listen to signals.
+/// The signal handlers cannot be installed.
 pub(crate) fn measure(
     full: bool,
     registry: &Registry,
     tell: &dyn Fn(&str),
 ) -> Result<Option<Measured>, Error> {
     block_on(async {
-        // Before the first node, so that none is left behind.
+        // Install the handlers before the first node starts, so that no node is orphaned.
         let mut signals =
             Signals::listen().map_err(|error| Error::Unexpected(error.to_string()))?;
         let mut rows = Vec::new();
@@ -60,7 +60,7 @@ pub(crate) fn measure(
     })
 }
 
-/// Adds rows as they come: minutes of measuring are not lost by what fails after them.
+/// Appends rows as they are measured, so that a later failure does not lose them.
 async fn run(
     full: bool,
     registry: &Registry,

@@ -1,4 +1,4 @@
-//! What slots spend their time on, and how many units come out.
+//! Measures slot utilisation and unit throughput.
 
 use super::local::{Local, NODES, leader};
 use super::row::Row;
@@ -13,26 +13,26 @@ use wallaby_core::record::{Commit, Record};
 /// How long units are counted.
 const WINDOW: Duration = Duration::from_secs(20);
 
-/// How long slots are watched, in milliseconds of the leader's clock.
+/// How long utilisation is measured, in milliseconds of the leader's clock.
 const SHARES_MILLIS: u64 = 60_000;
 
-/// How much longer records are read: the units that began before the end are to be seen whole.
+/// How long to keep reading records after the window, so that units started in it are complete.
 const AFTER_MILLIS: u64 = 10_000;
 
-/// Units that are over before anything is measured, for each slot.
+/// Units per slot that must finish before the measurement starts.
 const WARM_UP: u64 = 4;
 
-/// How long the records of the shares may be waited for.
+/// The timeout for collecting the records of the utilisation window.
 const SHARES_WAIT: Duration = Duration::from_secs(240);
 
-/// Waits until so many units of a study are committed.
+/// Waits until at least `units` units of a study are committed, and returns the count.
 ///
 /// # Errors
-/// They are not within a minute.
+/// That takes more than a minute.
 pub(super) async fn under_way(local: &Local, study: &str, units: u64) -> Result<u64, Error> {
     let began = Instant::now();
     loop {
-        // A node may hear of a new study a moment after the one that took it.
+        // Other nodes may learn of a new study slightly later than the one that accepted it.
         let done = match local.client().study(study).await {
             Ok(info) => info.units_done,
             Err(error) if began.elapsed() > DEADLINE => return Err(error.into()),
@@ -50,10 +50,10 @@ pub(super) async fn under_way(local: &Local, study: &str, units: u64) -> Result<
     }
 }
 
-/// Committed units a second.
+/// Measures committed units per second.
 ///
 /// # Errors
-/// The study does not begin.
+/// The study does not start.
 pub(super) async fn rate(local: &Local, study: &str, name: &str) -> Result<Row, Error> {
     let before = under_way(local, study, 50).await?;
     let began = Instant::now();
@@ -63,10 +63,10 @@ pub(super) async fn rate(local: &Local, study: &str, name: &str) -> Result<Row, 
     Ok(Row::new(name, Some(rate), "1/s"))
 }
 
-/// How slots spend a minute.
+/// Measures the idle and waiting fractions of slot time over one minute.
 ///
 /// # Errors
-/// The study does not begin, or does not go on.
+/// The study does not start, or makes no progress.
 pub(super) async fn shares(local: &Local, study: &str) -> Result<Vec<Row>, Error> {
     under_way(local, study, WARM_UP * u64::from(NODES)).await?;
     let nodes = local.client().nodes().await?;
@@ -88,18 +88,18 @@ pub(super) async fn shares(local: &Local, study: &str) -> Result<Vec<Row>, Error
     }
     let (idle, waiting) = parts(&spans, NODES);
     let megabytes = bytes as f64 / 1e6;
-    // The name says the size that was measured, not the one that was meant.
+    // The row's name gives the measured checkpoint size, not the intended one.
     let row = |what: &str, part: f64| {
         Row::new(&format!("{what}, checkpoints of {megabytes:.1} MB"), Some(100.0 * part), "%")
     };
     Ok(vec![row("idle slots", idle), row("slots waiting", waiting).with_goal(1.0)])
 }
 
-/// What a unit occupied of its slot's time, in milliseconds of the leader's clock.
+/// The time for which a unit occupied its slot, in milliseconds of the leader's clock.
 #[derive(Debug, Clone, Copy)]
 struct Span {
     assigned: u64,
-    /// When it ran, as far as is known: as long as it says, up to its record.
+    /// The estimated start: the time of its record minus its reported duration.
     began: u64,
     recorded: u64,
 }
@@ -112,7 +112,7 @@ impl Span {
     }
 }
 
-/// The window that is looked at: it begins with the first record.
+/// The measurement window, which starts at the first record.
 fn window(spans: &[Span]) -> Option<(u64, u64)> {
     let first = spans.first()?.recorded;
     Some((first, first + SHARES_MILLIS))
@@ -123,8 +123,8 @@ fn is_enough(spans: &[Span]) -> bool {
     end.is_some_and(|end| spans.last().is_some_and(|last| last.recorded >= end))
 }
 
-/// The parts of the slots' time in the window in which no unit ran, and in which one was assigned
-/// but did not run.
+/// Returns two fractions of slot time in the window: no unit was running, and a unit was assigned
+/// but not yet running.
 fn parts(spans: &[Span], slots: u32) -> (f64, f64) {
     let Some((start, end)) = window(spans) else { return (1.0, 0.0) };
     let within = |from: u64, to: u64| to.min(end).saturating_sub(from.max(start));

@@ -1,28 +1,28 @@
-//! Studies out of nothing, so that they run anywhere. Their trials never end by themselves.
+//! Synthetic studies that need no input files. Their trials never finish on their own.
 
 use crate::error::Error;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-/// How many partitions: two for each node.
+/// Two partitions per node.
 const PARTITIONS: u32 = 6;
 
-/// What a study is to be like.
+/// The parameters of a synthetic study.
 pub(super) struct Made {
     pub(super) name: &'static str,
     pub(super) rows: u32,
     pub(super) features: u32,
-    /// The widths of the hidden layers of its perceptron.
+    /// The hidden layer widths of the MLP, as a TOML array.
     pub(super) hidden: &'static str,
-    /// How many trials, all of them under way.
+    /// The number of trials, which all run concurrently.
     pub(super) trials: u32,
 }
 
 impl Made {
-    /// Writes its file and its data into a new folder; gives back the path of the file.
+    /// Writes the study file and its data into a new folder. Returns the study file's path.
     ///
     /// # Errors
-    /// What the system says.
+    /// An I/O error.
     pub(super) fn write(&self, folder: &Path) -> Result<PathBuf, Error> {
         std::fs::create_dir_all(folder).map_err(|source| Error::file(folder, source))?;
         let write = |name: &str, text: String| {
@@ -34,13 +34,13 @@ impl Made {
         write("study.toml", self.study())
     }
 
-    /// Two classes, told apart by the first feature.
+    /// CSV with two classes, separable by the first feature.
     fn data(&self) -> String {
         let mut text: String = (0..self.features).map(|column| format!("x{column},")).collect();
         text += "class\n";
         for row in 0..self.rows {
             for column in 0..self.features {
-                // Spread evenly enough; nothing is to be learned from it.
+                // Roughly uniform values; their quality does not matter.
                 let value = (row * 7919 + column * 104_729) % 1009;
                 let _ = write!(text, "{:.3},", f64::from(value) / 1009.0);
             }

@@ -1,4 +1,4 @@
-//! The records of a study as they come, with the eyes of one node.
+//! Tails a study's records through one node.
 
 use crate::cluster::{Client, ClusterError};
 use crate::error::Error;
@@ -9,7 +9,7 @@ use wallaby_core::record::Entry;
 use super::local::Local;
 use super::{DEADLINE, EVERY};
 
-/// A place in the records of a study.
+/// A cursor into the records of a study.
 pub(super) struct Tail {
     client: Client,
     study: String,
@@ -17,10 +17,10 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// From now on, as the node at `address` tells it.
+    /// Starts after the last record that the node at `address` has.
     ///
     /// # Errors
-    /// No answer within a minute.
+    /// The node does not respond within a minute.
     pub(super) async fn from_now(local: &Local, address: &str, study: &str) -> Result<Self, Error> {
         let client = local.client_of(address)?;
         let began = Instant::now();
@@ -35,10 +35,10 @@ impl Tail {
         }
     }
 
-    /// The next ones, if any have come.
+    /// Returns the records that arrived since the last call, without waiting.
     ///
     /// # Errors
-    /// No answer at this moment.
+    /// The request fails.
     pub(super) async fn more(&mut self) -> Result<Vec<Entry>, ClusterError> {
         let entries = self.client.records(&self.study, self.next, Duration::ZERO).await?;
         self.next += entries.len() as u64;
@@ -46,7 +46,6 @@ impl Tail {
     }
 }
 
-/// Milliseconds since then.
 pub(super) fn millis_since(began: Instant) -> f64 {
     began.elapsed().as_secs_f64() * 1000.0
 }

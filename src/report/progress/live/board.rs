@@ -1,5 +1,5 @@
-//! What the live view knows at a moment: a small extract of the study, and what the slots run.
-//! Kept up to date record by record; never draws, never reads a clock.
+//! The state behind the live view: a small summary of the study, and the units in flight. Updated
+//! record by record. Never draws or reads a clock.
 
 use crate::report::progress::Running;
 use crate::report::progress::news::news;
@@ -11,48 +11,48 @@ use wallaby_core::study::Study;
 use wallaby_core::trial::Best;
 use wallaby_core::unit::Step;
 
-/// How a trial did in its last training unit.
+/// Loss and throughput of a trial's last training unit.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct LastUnit {
     pub(crate) loss: f64,
     pub(crate) rows_per_second: f64,
 }
 
-/// How many trials there are of each kind.
+/// The number of trials in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Count {
     pub(crate) expected: u64,
     pub(crate) under_way: u64,
     pub(crate) stopped: u64,
     pub(crate) failed: u64,
-    /// All that have ended, those stopped and failed included.
+    /// Includes stopped and failed trials.
     pub(crate) ended: u64,
 }
 
-/// What there is to show.
+/// Everything that the live view shows.
 #[derive(Debug, Default)]
 pub(crate) struct Board {
     pub(crate) metric: String,
     pub(crate) epochs: u32,
     pub(crate) partitions: u32,
     pub(crate) slots: u32,
-    /// The names of the slots where they have some: those of a cluster say which node's they are.
+    /// Slot names, if any. In a cluster they include the node.
     pub(crate) places: Vec<String>,
     pub(crate) count: Count,
     pub(crate) mark: Mark,
-    /// When `mark` was taken.
+    /// When the progress estimate was made.
     pub(crate) marked: Moment,
     pub(crate) best: Option<(TrialId, Best)>,
     pub(crate) last_units: BTreeMap<TrialId, LastUnit>,
     pub(crate) running: Vec<Running>,
-    /// Whether a pause was asked for.
+    /// Whether a pause has been requested.
     pub(crate) pausing: bool,
     pub(super) pace: Pace,
     pub(super) news: Vec<String>,
 }
 
 impl Board {
-    /// A study as it stands when this process begins.
+    /// Starts from the study's current state, which may be that of a resumed run.
     pub(crate) fn new(study: &Study, slots: u32) -> Self {
         let spec = &study.creation.spec;
         let mut board = Self {
@@ -68,7 +68,7 @@ impl Board {
         board
     }
 
-    /// A record has become durable; `study` is as it is after it.
+    /// Applies a durable record. `study` is the state after it.
     pub(crate) fn entry(&mut self, study: &Study, entry: &Entry) {
         match &entry.record {
             Record::UnitCommitted(commit) => self.committed(commit),
@@ -83,7 +83,7 @@ impl Board {
         self.marked = entry.at;
     }
 
-    /// What has happened out of the ordinary since it was last asked.
+    /// The notices since the last call.
     pub(crate) fn take_news(&mut self) -> Vec<String> {
         std::mem::take(&mut self.news)
     }

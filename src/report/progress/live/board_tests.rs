@@ -1,4 +1,4 @@
-//! What the view knows after the records of a small study.
+//! The view's state after the records of a small study.
 
 use super::*;
 use wallaby_core::ids::{Digest, Epoch, Fence, NodeId, PartitionId, SlotId, Term};
@@ -49,7 +49,7 @@ fn proposed(trial: u32) -> Record {
     Record::TrialProposed { trial: TrialId(trial), config: Config::new(), from: None }
 }
 
-/// The board after these records, one each second.
+/// The study and view state after these records, one second apart.
 fn after(records: Vec<Record>) -> (Study, Board) {
     let mut study = Study::new(creation());
     let mut board = Board::new(&study, 2);

@@ -1,5 +1,5 @@
-//! How the live view looks: from what is known and the size of the terminal to lines. A pure
-//! function; what does not fit is left out in a fixed order, and the slots left out are counted.
+//! Lays out the live view: a pure function from its state and the terminal size to lines. What does
+//! not fit is dropped in a fixed order, and omitted slots are counted.
 
 use super::board::{Board, Count};
 use super::line::{Line, Tone};
@@ -7,10 +7,10 @@ use super::slot_table::SlotTable;
 use crate::format::text::{duration, number};
 use wallaby_core::ids::Moment;
 
-/// The bar is no longer than that, however wide the terminal.
+/// Maximum width of the progress bar.
 const BAR_MAX: usize = 40;
 
-/// A shorter bar shows nothing.
+/// Below this width the bar is omitted.
 const BAR_MIN: usize = 8;
 
 /// The size of a terminal, in characters.
@@ -27,8 +27,8 @@ impl Size {
     }
 }
 
-/// The lines of the view, top down. They leave the last column and the last row free, so that
-/// nothing wraps and nothing scrolls, and a sixth of the rows for what stands above.
+/// The view's lines, from the top. The last column and row stay free, so that nothing wraps or
+/// scrolls, and a sixth of the rows is left for earlier output.
 pub(crate) fn lines(board: &Board, now: Moment, size: Size) -> Vec<Line> {
     let width = size.columns.saturating_sub(1);
     let room = size.rows.saturating_sub(1 + size.rows / 6).max(1);
@@ -37,7 +37,7 @@ pub(crate) fn lines(board: &Board, now: Moment, size: Size) -> Vec<Line> {
         Line::new(&best(board), Tone::Strong, width),
         Line::new(&trials(board), Tone::Plain, width),
     ];
-    // A slot is worth more than the count of trials, and that more than nothing.
+    // When rows are scarce, slot lines take priority over the trial counts.
     lines.truncate(room.saturating_sub(2).clamp(1, 3));
     lines.extend(slots(board, now, width, room - lines.len()));
     lines
@@ -86,7 +86,7 @@ fn trials(board: &Board) -> String {
     format!("{ended} of {expected} trials ended{early}, {under_way} running")
 }
 
-/// One line for each slot, or for as many as fit and one for the others.
+/// One line per slot. If they do not all fit, the last line counts the omitted ones.
 fn slots(board: &Board, now: Moment, width: usize, room: usize) -> Vec<Line> {
     let all = board.slots as usize;
     let shown = if all <= room { all } else { room.saturating_sub(1) };

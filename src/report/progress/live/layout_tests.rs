@@ -1,4 +1,4 @@
-//! The view as people see it, at the widths of ordinary and of small terminals.
+//! The rendered view at ordinary and small terminal sizes.
 
 use super::*;
 use crate::report::progress::Running;
@@ -16,7 +16,7 @@ fn running(slot: u32, trial: u32, step: Step, seconds: u64) -> Running {
     Running { slot, unit, since: Moment(NOW.0 - 1000 * seconds) }
 }
 
-/// A study in the middle: trial 7 is in its first unit, slot 2 has nothing to do.
+/// A study in progress: trial 7 is in its first unit, and slot 2 is idle.
 fn board(slots: u32) -> Board {
     let best = Best {
         epoch: Epoch(2),

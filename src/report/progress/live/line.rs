@@ -1,21 +1,20 @@
-//! One line of the live view: its words and how they stand out. Knows no escape codes.
+//! One line of the live view: its text and style. Contains no escape codes.
 
 use console::{measure_text_width, truncate_str};
 
-/// How a line stands out where colours are welcome; without them it loses nothing.
+/// A line's emphasis if colours are enabled. It carries no information of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// Like all text.
     Plain,
-    /// The bar.
+    /// The progress bar.
     Progress,
-    /// What people look for.
+    /// Key information.
     Strong,
-    /// What nobody needs to look at.
+    /// Secondary information.
     Dim,
 }
 
-/// A line without its end.
+/// A styled line, without its newline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Line {
     pub(crate) text: String,
@@ -23,13 +22,13 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// `text` in at most `width` columns: cut short with a `…` if need be.
+    /// Truncates `text` to `width` columns, with a `…` if needed.
     pub(crate) fn new(text: &str, tone: Tone, width: usize) -> Self {
         let fitting = truncate_str(text.trim_end(), width, if width > 0 { "…" } else { "" });
         Self { text: fitting.into_owned(), tone }
     }
 
-    /// How many columns it takes.
+    /// The display width in columns.
     pub(crate) fn width(&self) -> usize {
         measure_text_width(&self.text)
     }

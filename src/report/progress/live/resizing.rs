@@ -1,14 +1,14 @@
-//! When a terminal whose size changes can be drawn on again.
+//! Debounces terminal resizes: drawing waits until the size is stable.
 
 use super::layout::Size;
 use std::time::{Duration, Instant};
 
-/// For how long a terminal must have kept its size. A multiplexer wraps what stands there at once
-/// and tells of the new size up to a quarter of a second later; a frame drawn in between counts
-/// the rows of the view wrongly and leaves some of them behind.
+/// How long the size must be stable. A multiplexer rewraps its content at once, but reports the new
+/// size up to 250 ms later. A frame drawn in between miscounts the view's rows and leaves some
+/// behind.
 const SETTLED: Duration = Duration::from_millis(300);
 
-/// The size of a terminal as it was seen from frame to frame.
+/// Tracks the terminal's size from frame to frame.
 #[derive(Debug, Default)]
 pub(crate) struct Resizing {
     size: Option<Size>,
@@ -16,7 +16,7 @@ pub(crate) struct Resizing {
 }
 
 impl Resizing {
-    /// Whether the terminal, now of this size, is not to be drawn on yet.
+    /// Records the current size, and returns whether drawing should still wait.
     pub(crate) fn goes_on(&mut self, size: Size, now: Instant) -> bool {
         if self.size.replace(size).is_some_and(|before| before != size) {
             self.changed = Some(now);

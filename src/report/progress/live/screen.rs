@@ -1,9 +1,8 @@
-//! The terminal part of the live view: replaces the lines that it drew last by new ones, and lets
-//! others write above them. Decides nothing about what the lines say.
+//! Terminal output of the live view: replaces the previous frame, and prints permanent lines above
+//! it. Does not decide the content.
 //!
-//! Between two frames the terminal is as any program leaves it: cursor shown, below the view, at
-//! the start of a line. So nothing has to be put right when the process ends, not even by
-//! `kill -9`.
+//! Between frames the cursor is visible, below the view, at the start of a line. So the terminal
+//! needs no cleanup when the process ends, even after `kill -9`.
 
 use super::layout::Size;
 use super::line::{Line, Tone};
@@ -14,48 +13,46 @@ use std::io;
 pub(crate) struct Screen {
     term: Term,
     colours: bool,
-    /// The widths of the lines that stand there.
+    /// The widths of the lines on the screen.
     drawn: Vec<usize>,
-    /// The size of the terminal when something was drawn last.
+    /// The terminal's size at the last draw.
     size: Option<Size>,
-    /// The size before the terminal became smaller and pushed lines off its top. Until it has that
-    /// size again they may come back, and nobody tells whether they do.
+    /// The size before the terminal shrank and pushed lines off its top. Until it regains that size
+    /// they may reappear, which cannot be detected.
     pushed_off: Option<Size>,
 }
 
 impl Screen {
-    /// Draws on `term` (which should be buffered: a frame is written at once).
+    /// `term` should be buffered, so that a frame is written at once.
     pub(crate) fn new(term: Term, colours: bool) -> Self {
         Self { term, colours, drawn: Vec::new(), size: None, pushed_off: None }
     }
 
-    /// Whether nothing of the view is to be seen.
+    /// Whether no part of the view is on the screen.
     pub(crate) fn is_blank(&self) -> bool {
         self.drawn.is_empty()
     }
 
-    /// The size of the terminal at this moment.
     pub(crate) fn size(&self) -> Size {
         let (rows, columns) = self.term.size();
         Size { columns: columns.into(), rows: rows.into() }
     }
 
-    /// Replaces the view by `lines`, and leaves `above` behind on top of them for good.
+    /// Replaces the view with `lines`, after printing `above` permanently.
     pub(crate) fn draw(&mut self, above: &[String], lines: &[Line], size: Size) {
-        // A terminal that has gone away is no reason to stop the study.
+        // A closed terminal must not stop the study.
         let _ = self.write(above, lines, size);
         self.note_size(size);
         self.drawn = lines.iter().map(Line::width).collect();
     }
 
-    /// Takes the view away.
     pub(crate) fn erase(&mut self, size: Size) {
         if !self.is_blank() {
             self.draw(&[], &[], size);
         }
     }
 
-    /// Leaves what stands there behind: somebody else has written below.
+    /// Forgets the current frame without erasing it, because another process has written below it.
     pub(crate) fn abandon(&mut self) {
         self.drawn.clear();
     }
@@ -80,7 +77,7 @@ impl Screen {
         self.term.flush()
     }
 
-    /// Keeps in mind whether lines have been pushed off.
+    /// Tracks whether a resize has pushed lines off the top.
     fn note_size(&mut self, size: Size) {
         let before = self.size.replace(size).unwrap_or(size);
         let is_off = before != size && rows(&self.drawn, size) > reachable(size);
@@ -99,19 +96,18 @@ impl Screen {
     }
 }
 
-/// How many rows lines of these widths take by now: a terminal that was made narrower has wrapped
-/// them.
+/// How many rows lines of these widths occupy now. A narrowed terminal has wrapped them.
 fn rows(widths: &[usize], size: Size) -> usize {
     let columns = size.columns.max(1);
     widths.iter().map(|width| width.div_ceil(columns).max(1)).sum()
 }
 
-/// How many rows there are above the cursor's; what has scrolled off the top is out of reach.
+/// How many rows the cursor can move up. Lines that scrolled off the top are out of reach.
 fn reachable(size: Size) -> usize {
     size.rows.saturating_sub(1)
 }
 
-/// Text that others chose, without what would steer the terminal.
+/// Replaces control characters in untrusted text, and indents its continuation lines.
 fn harmless(text: &str) -> String {
     let indented = text.replace('\n', "\n      ");
     indented.chars().map(|c| if c.is_control() && c != '\n' { ' ' } else { c }).collect()

@@ -1,4 +1,4 @@
-//! What a terminal shows after frames were drawn on it, told by a terminal emulator.
+//! Checks drawn frames with a terminal emulator.
 
 use super::*;
 use std::fs::{self, File};
@@ -87,7 +87,7 @@ fn an_abandoned_view_is_not_drawn_over() {
     assert_eq!(rig.shown(), "view\nnext");
 }
 
-/// Draws `lines` on a terminal of so many rows that shows `before`; what it shows then.
+/// Draws `lines` on a terminal with `rows` rows that shows `before`, and returns its contents.
 fn drawn_over(rig: &mut Rig, before: &str, rows: usize, lines: &[&str]) -> String {
     let written = rig.written().len();
     let lines: Vec<Line> = lines.iter().map(|text| Line::new(text, Tone::Plain, 19)).collect();
@@ -105,12 +105,12 @@ fn a_lower_terminal_keeps_what_it_can_of_the_view_and_a_higher_one_shows_no_old_
     // Two lines are pushed off the top.
     let lower = drawn_over(&mut rig, "3\r\n4\r\n5\r\n", 4, &["a", "b"]);
     assert_eq!(lower, "a\nb");
-    // They are still away, and nothing is to be cleared.
+    // They are still off screen, so nothing needs clearing.
     assert_eq!(drawn_over(&mut rig, "mine\r\na\r\nb\r\n", 4, &["c"]), "mine\nc");
     // They come back.
     let higher = drawn_over(&mut rig, "1\r\n2\r\nc\r\n", 8, &["d", "e", "f"]);
     assert_eq!(higher, "d\ne\nf");
-    // From now on all is as before.
+    // Drawing is back to normal.
     assert_eq!(drawn_over(&mut rig, "mine\r\nd\r\ne\r\nf\r\n", 8, &["g"]), "mine\ng");
 }
 

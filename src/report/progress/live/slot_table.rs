@@ -1,5 +1,5 @@
-//! The slots as a table whose columns stay where they are: their widths follow from the study and
-//! the terminal, never from the values of the moment.
+//! The slot lines as a table with stable columns. Widths depend on the study and the terminal,
+//! never on the current values.
 
 use super::board::Board;
 use super::line::{Line, Tone};
@@ -8,20 +8,20 @@ use crate::report::progress::Running;
 use wallaby_core::ids::Moment;
 use wallaby_core::unit::Step;
 
-/// How much room a value takes: `-1.234e-10`.
+/// Wide enough for `-1.234e-10`.
 const LOSS_WIDTH: usize = 9;
 
-/// How much room a rate takes: `999.9k`.
+/// Wide enough for `999.9k`.
 const RATE_WIDTH: usize = 6;
 
-/// Whether values have their names beside them.
+/// Whether values have full labels or abbreviated ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
     Long,
     Short,
 }
 
-/// The forms to try, widest first, each with the number of columns kept: the time goes first,
+/// The layouts to try, widest first, each with its number of columns. The time is dropped first,
 /// then the rate, then the loss.
 const FORMS: [(Form, usize); 6] = [
     (Form::Long, 7),
@@ -32,7 +32,7 @@ const FORMS: [(Form, usize); 6] = [
     (Form::Short, 4),
 ];
 
-/// Makes the lines of slots.
+/// Formats one line per slot.
 pub(crate) struct SlotTable<'a> {
     board: &'a Board,
     width: usize,
@@ -41,7 +41,7 @@ pub(crate) struct SlotTable<'a> {
 }
 
 impl<'a> SlotTable<'a> {
-    /// In the widest form that fits into `width` columns.
+    /// Chooses the widest layout that fits in `width` columns.
     pub(crate) fn new(board: &'a Board, width: usize) -> Self {
         let fits = |(form, columns): &(Form, usize)| {
             let widths = &widths(board, *form)[..*columns];
@@ -52,7 +52,6 @@ impl<'a> SlotTable<'a> {
         Self { board, width, form, columns }
     }
 
-    /// What a slot does.
     pub(crate) fn line(&self, slot: u32, now: Moment) -> Line {
         let running = self.board.running.iter().find(|running| running.slot.index == slot);
         let (cells, tone) = match running {
