@@ -20,7 +20,7 @@ use burn::module::Module;
 use burn::nn::{Linear, LinearConfig};
 use burn::tensor::{Device, Tensor, activation};
 
-/// A burn module like any other: a stream of features that one block adds to.
+/// An ordinary burn module: an MLP with one residual block.
 #[derive(Debug, Module)]
 struct Residual {
     inputs: InputLayer,
@@ -33,12 +33,12 @@ impl Network for Residual {
     fn forward(&self, batch: Batch, mode: &mut Mode) -> Tensor<2> {
         let stream = self.enter.forward(self.inputs.forward(batch, mode));
         let added = activation::relu(self.block.forward(stream.clone()));
-        // All randomness comes from the mode, so that a unit can be repeated bit by bit.
+        // All randomness comes from `mode`, so that a retried unit gives bit-identical results.
         self.leave.forward(stream + mode.dropout(added, 0.1))
     }
 }
 
-/// How a study names the network, and what it may search.
+/// The family's name in study files, and its hyperparameters.
 struct ResidualFamily;
 
 impl Architecture for ResidualFamily {
@@ -60,7 +60,7 @@ impl Architecture for ResidualFamily {
         device: &Device,
     ) -> Result<Residual, UnitError> {
         let width = Settings(config).count("width")?;
-        // One table of numbers, whatever the data holds: each category becomes 8 of them.
+        // Turns any input into one feature matrix; each category gets an embedding of size 8.
         let inputs = InputLayer::new(&problem.inputs, 8, device);
         let linear = |inputs, outputs| LinearConfig::new(inputs, outputs).init(device);
         Ok(Residual {

@@ -8,7 +8,7 @@ use wallaby_actors::cluster::api_types::{
     StudyInfo,
 };
 
-/// What is read is written so that it reads the same.
+/// Checks that whatever parses also round-trips.
 fn survives<T: DeserializeOwned + Serialize>(bytes: &[u8]) {
     let Ok(value) = serde_json::from_slice::<T>(bytes) else { return };
     let text = serde_json::to_string(&value).expect("it can be written");

@@ -1,5 +1,5 @@
-//! Checkpoints, as they come from other nodes and from disks. Their digest is not asked for: the
-//! bytes reach it only after everything else has been read.
+//! Checkpoints, as they come from other nodes and from disks. The digest does not block the fuzzer:
+//! it is only checked after everything else has been parsed.
 #![no_main]
 
 use wallaby_train::{exported, kept_files};

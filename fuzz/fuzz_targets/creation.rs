@@ -1,4 +1,4 @@
-//! The description of a study that is submitted: what passes the check can be run.
+//! A submitted study's specification: whatever passes validation can be run.
 #![no_main]
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     if creation.check().is_err() {
         return;
     }
-    // More trials at once only take longer.
+    // Higher concurrency only slows the fuzzer down.
     if creation.spec.search.concurrency.is_some_and(|at_once| at_once > 64) {
         return;
     }

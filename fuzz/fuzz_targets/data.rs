@@ -1,5 +1,5 @@
-//! Data files of any format: a plan or a mistake, the same one each time, and every plan can be
-//! carried out.
+//! Data files of any format: planning deterministically gives a plan or an error, and every plan
+//! can be executed.
 #![no_main]
 
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! Sealed datagrams: what is not sealed with the cluster's key stays outside, what is sealed comes
-//! out as it went in.
+//! Encrypted datagrams: those not sealed with the cluster's key are rejected, and sealed ones
+//! round-trip.
 #![no_main]
 
 use wallaby_links::gossip::seal::{Refusal, Seal, Session};

@@ -1,4 +1,4 @@
-//! Messages of gossip, after their seal was opened: read by chitchat's own socket, as in the codec.
+//! Decrypted gossip messages, parsed by chitchat's own socket as in the codec.
 #![no_main]
 
 use chitchat::transport::{Socket as _, UdpSocket as ChitchatSocket};
@@ -17,7 +17,7 @@ thread_local! {
     static LOOPBACK: RefCell<Loopback> = RefCell::new(Loopback::open());
 }
 
-/// Says that all bytes before it have been read.
+/// A marker message: once it arrives, all bytes before it have been read.
 fn marker() -> ChitchatEnvelope {
     ChitchatEnvelope { version: ProtocolVersion::V1, message: ChitchatMessage::BadCluster }
 }
@@ -36,8 +36,8 @@ impl Loopback {
         let inside = self.inside.local_addr().expect("it is bound");
         self.pipe.send_to(bytes, inside).expect("it is short");
         self.runtime.block_on(async {
-            // What was read is not sent on: chitchat asserts lengths when it writes a message, which
-            // hold for those that it made, and it sends no others.
+            // Parsed messages are not re-sent: chitchat asserts lengths when it writes a message,
+            // which hold only for its own, and it sends no others.
             self.inside.send(own, marker()).await.expect("it is sent");
             let mut encoded = [0; 64];
             let length = self.pipe.recv(&mut encoded).expect("the marker comes");

@@ -1,4 +1,4 @@
-//! Partitions, as they come from other nodes and from disks: what is read can be written and read.
+//! Partitions, as they come from other nodes and from disks: whatever parses also round-trips.
 #![no_main]
 
 use wallaby_data::Partition;

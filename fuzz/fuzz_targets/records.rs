@@ -1,11 +1,11 @@
-//! Records of a run's journal and of a cluster's, and what folds them.
+//! The records of run and cluster journals, and applying them to a catalog.
 #![no_main]
 
 use wallaby_core::cluster::{Catalog, ClusterRecord, StudyId};
 use wallaby_core::record::Entry;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    // By their bytes: a number that is none differs from itself.
+    // Compared as bytes, because NaN differs from itself.
     if let Ok(entry) = Entry::decode(bytes) {
         let again = entry.encode();
         assert_eq!(Entry::decode(&again).expect("a record survives its bytes").encode(), again);

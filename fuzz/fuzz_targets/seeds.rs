@@ -1,6 +1,6 @@
-//! No target, but what the others begin with, written into `corpus/TARGET/`: sound bytes of each
-//! kind, made by the encoders, so that nothing of it grows old. A target all the same, since
-//! everything here is built with coverage, which only a target can be linked with.
+//! Writes the seed corpus of the other targets into `corpus/TARGET/`: valid inputs of each kind,
+//! made by the encoders so that they never go stale. It is a fuzz target only because everything
+//! here is built with coverage instrumentation, which links only into a target.
 #![no_main]
 
 use std::fs;
@@ -87,7 +87,7 @@ fn creation(sampler: SamplerKind) -> Creation {
     }
 }
 
-/// A head of safetensors with the one metadata key, and one tensor. Its digest is wrong.
+/// A safetensors header with the one metadata key, and one tensor. Its digest is wrong.
 fn checkpoint() -> Vec<u8> {
     let inner = r#"{\"format\":\"wallaby checkpoint 1\",\"family\":\"mlp\",\"optimizer\":\"sgd\",\"steps\":1,\"digest\":\"00\"}"#;
     let head = format!(

@@ -1,4 +1,4 @@
-//! Study files: what is accepted survives its canonical form.
+//! Study files: whatever is accepted round-trips through its canonical form.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|text: &str| {

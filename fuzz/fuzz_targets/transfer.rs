@@ -1,4 +1,4 @@
-//! Paths of blobs, ranges, and heads of answers.
+//! Blob paths, ranges, and response headers.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|text: &str| wallaby_actors::fuzzing::transfer(text));

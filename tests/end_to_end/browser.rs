@@ -1,18 +1,18 @@
-//! A page as a browser without a window shows it: what its scripts leave in the document.
+//! Renders a page in headless Chromium and returns the DOM after its scripts have run.
 
 use std::io::{Write, stderr};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Under which names Chromium may be installed.
+/// The executable names that Chromium may have.
 const NAMES: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
-/// What a page said about itself.
+/// A rendered page.
 #[derive(Debug)]
 pub(crate) struct Shown {
     /// The document once its scripts have run.
     pub(crate) document: String,
-    /// What the browser logged about the page.
+    /// The browser's console output.
     pub(crate) console: String,
 }
 
@@ -26,22 +26,22 @@ impl Shown {
         value.split_once('"').unwrap().0
     }
 
-    /// An attribute of the root element that is a number.
+    /// A numeric attribute of the root element.
     #[track_caller]
     pub(crate) fn number(&self, name: &str) -> u64 {
         self.attribute(name).parse().unwrap()
     }
 }
 
-/// Opens a page from its file, without network, and lets its scripts run. `None`, and said so, if
-/// no Chromium is installed.
+/// Opens an HTML file without network access and runs its scripts. Returns `None` and prints a skip
+/// notice if Chromium is not installed.
 pub(crate) fn open(page: &Path) -> Option<Shown> {
     let installed = NAMES.into_iter().find(|name| {
         let version = Command::new(name).arg("--version").stdout(Stdio::null()).status();
         version.is_ok_and(|status| status.success())
     });
     let Some(browser) = installed else {
-        // Not through the test's captured output: a check that did not take place is said aloud.
+        // Bypass the test's output capture, so that the skip is visible.
         let _ = stderr().write_all(b"SKIPPED: a page in a browser, as no chromium is installed\n");
         return None;
     };

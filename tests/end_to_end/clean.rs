@@ -1,10 +1,10 @@
-//! Making room: nothing goes without being asked for twice, and nothing that is needed goes.
+//! `wallaby clean`: nothing is deleted without `--yes`, and nothing that is still needed.
 
 use crate::sandbox::Sandbox;
 use crate::small_disk::SmallDisk;
 use serde_json::Value as Json;
 
-/// The names in all folders of the blobs.
+/// The number of files in a run's blob store.
 fn blobs(sandbox: &Sandbox, run: &str) -> usize {
     let folders = sandbox.list(&format!("{run}/blobs"));
     folders.iter().map(|folder| sandbox.list(&format!("{run}/blobs/{folder}")).len()).sum()

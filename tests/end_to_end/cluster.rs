@@ -1,6 +1,6 @@
-//! Clusters of real processes that are killed, frozen, wiped, filled up and drained. After each
-//! the checker says from the journals, the blobs and an undisturbed run of one process whether
-//! anything was lost or done twice.
+//! Fault injection on clusters of real processes: nodes are killed, frozen, wiped, drained and run
+//! out of disk space. After each test the checker compares the journals and blobs with a fault-free
+//! single-process run, to detect lost or duplicated work.
 //!
 //! Benchmarks, and tests that take minutes or need an idle machine, are ignored: `.ci/full slow`
 //! runs them.

@@ -1,5 +1,5 @@
-//! Killed at any moment and started again: it goes on from the last committed unit, does nothing
-//! twice, and ends with the bits of a run that nobody disturbed.
+//! Crash recovery: a run killed at any point resumes from the last committed unit, repeats nothing,
+//! and ends bit-identical to a fault-free run.
 
 use crate::process::Process;
 use crate::run_record::RunRecord;
@@ -9,15 +9,15 @@ use wallaby::wallaby_core::record::Record;
 use wallaby::wallaby_core::seed::Seed;
 use wallaby::wallaby_core::unit::Failure;
 
-/// So many processes of a run are killed before one is left alone.
+/// How many times a run is killed before it is allowed to finish.
 const KILLS: u64 = 6;
 
-/// A whole number below `limit`, always the same for the same seed and label.
+/// A pseudo-random integer below `limit`, determined by the seed and label.
 fn draw(seed: u64, label: &str, limit: u64) -> u64 {
     Seed::of_study(seed).child(label).to_u64() % limit
 }
 
-/// Kills a process at a moment drawn from the seed: at once, after some events, or after a while.
+/// Kills a process at a point drawn from the seed: at once, after a delay, or after some events.
 fn kill_somewhere(mut process: Process, seed: u64, kill: u64) {
     let label = |what: &str| format!("{what} of kill {kill}");
     match draw(seed, &label("kind"), 4) {
@@ -32,7 +32,7 @@ fn kill_somewhere(mut process: Process, seed: u64, kill: u64) {
     process.kill();
 }
 
-/// Kills run after run, each continued by `run` or by `resume`, and ends it undisturbed.
+/// Kills a run repeatedly, restarting it with `run` or `resume`, then lets it finish.
 fn run_through_kills(sandbox: &Sandbox, run: &str, seed: u64, more: &[&str]) {
     let again = |kill: u64| {
         let begun = sandbox.path(run).join("run.json").exists();
@@ -56,7 +56,7 @@ fn assert_every_unit_was_done_once(record: &RunRecord) {
     let twice: Vec<_> = commits.iter().filter(|(_, times)| **times != 1).collect();
     assert!(twice.is_empty(), "{twice:?}");
     let lost = |record: &Record| match record {
-        // What was under way when the process died counts as a lost try of the unit.
+        // A unit in flight when the process died is recorded as a lost attempt.
         Record::UnitFailed { failure, .. } => *failure != Failure::TrainerLost,
         record => matches!(record, Record::TrialRolledBack { .. }),
     };

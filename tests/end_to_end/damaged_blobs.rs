@@ -1,11 +1,11 @@
-//! Blobs that were changed or removed: named and never used, made again where that is possible.
+//! Corrupt or missing blobs are reported, never used, and rebuilt where possible.
 
 use crate::run_record::{RunRecord, flip_byte};
 use crate::sandbox::Sandbox;
 use std::fs;
 use wallaby::wallaby_core::record::{Pause, Record};
 
-/// Pauses a run in its middle, in order, after an epoch of some trial.
+/// Starts a run and pauses it gracefully after the first finished epoch.
 fn paused(sandbox: &Sandbox, run: &str) -> RunRecord {
     let mut process = sandbox.study(run, &["--json"]).faults("delay:5").start();
     process.await_event("epoch_finished");
@@ -14,7 +14,7 @@ fn paused(sandbox: &Sandbox, run: &str) -> RunRecord {
     RunRecord::read(&sandbox.path(run))
 }
 
-/// The path as the program, run in the sandbox, names it.
+/// The path relative to the sandbox, as the program prints it.
 fn name_of(sandbox: &Sandbox, path: &std::path::Path) -> String {
     path.strip_prefix(sandbox.path("")).unwrap().display().to_string()
 }

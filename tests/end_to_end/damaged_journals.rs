@@ -1,5 +1,5 @@
-//! Journals that were torn, lengthened, cut or changed: mended and said so, or named and refused;
-//! never another result.
+//! Torn, extended, truncated or modified journals are repaired with a warning, or rejected with an
+//! error. They never give a different result.
 
 use crate::run_record::flip_byte;
 use crate::sandbox::Sandbox;
@@ -9,10 +9,10 @@ use wallaby::wallaby_core::record::FORMAT;
 use wallaby::wallaby_core::seed::Seed;
 use wallaby_journal::Journal;
 
-/// How many places of a journal are damaged, one after the other.
+/// How many positions in a journal are corrupted, one at a time.
 const PLACES: u64 = 40;
 
-/// Kills a run after so many units.
+/// Starts a run and kills it after `units` commits.
 fn killed(sandbox: &Sandbox, run: &str, units: usize) {
     let mut process = sandbox.study(run, &["--json"]).faults("delay:5").start();
     for _ in 0..units {
@@ -29,7 +29,7 @@ fn a_torn_or_lengthened_tail_is_mended_and_said_so() {
         ("torn", -100_i64, "100 bytes were missing at its end"),
         ("long", 777, "777 extraneous bytes were truncated from its end"),
     ] {
-        // Early: the end of the file holds no record yet, which could not be mended.
+        // Kill early, while the end of the file holds no record; losing one could not be repaired.
         killed(&sandbox, run, 2);
         let journal = sandbox.path(run).join("journal.redb");
         let length = fs::metadata(&journal).unwrap().len();
@@ -49,7 +49,7 @@ fn a_changed_byte_anywhere_is_named_or_harmless() {
     let length = fs::metadata(sandbox.path("undisturbed/journal.redb")).unwrap().len();
     let mut named = 0;
     for place in 0..PLACES {
-        // One in each stretch of the file: header, middle, end.
+        // One position in each equal section of the file, from the header to the end.
         let within = Seed::of_study(place).to_u64() % (length / PLACES);
         let at = place * (length / PLACES) + within;
         sandbox.copy("undisturbed", "damaged");

@@ -1,4 +1,4 @@
-//! A cluster on this machine as `wallaby dev` runs it: real processes, killed and brought back.
+//! Local clusters run by `wallaby dev`: real processes that are killed and restarted.
 
 use crate::node_logs;
 use crate::process::{Finished, Invocation, Process};
@@ -7,10 +7,10 @@ use serde_json::Value as Json;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// How long a cluster may take to come to something.
+/// The timeout for cluster conditions.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Slow enough that a study is under way when something happens to it.
+/// Slows units down, so that a study is still running when a fault is injected.
 const SLOW: &str = "delay:30";
 
 /// A cluster in the folder `c`, in the foreground.
@@ -53,7 +53,7 @@ impl<'a> Dev<'a> {
         self.json(&["nodes", "--json"]).as_array().unwrap().clone()
     }
 
-    /// The node that leads, once one does; never the one of this name.
+    /// Waits for a leader other than the node called `name`.
     fn leader_but(&self, name: &str) -> Json {
         let began = Instant::now();
         while began.elapsed() < DEADLINE {
@@ -65,7 +65,7 @@ impl<'a> Dev<'a> {
         panic!("nobody leads: {:#?}", self.nodes());
     }
 
-    /// Ends it as Ctrl-C does.
+    /// Stops the cluster with SIGINT, as Ctrl-C does.
     #[track_caller]
     pub(crate) fn end(mut self) -> Finished {
         let process = self.process.take().expect("it ends once");
@@ -73,7 +73,7 @@ impl<'a> Dev<'a> {
         process.finish().expect(0)
     }
 
-    /// What it complains of next.
+    /// Waits until standard error contains this text.
     #[track_caller]
     fn await_complaint(&mut self, words: &str) {
         self.process.as_mut().expect("it has not ended").await_complaint(words);
@@ -94,7 +94,7 @@ impl Drop for Dev<'_> {
                 }
             }
         }
-        // Also after a failure nothing outlives the test.
+        // Stop the nodes even after a failure, so that none outlives the test.
         self.sandbox.wallaby(&["dev", "stop", "--dir", "c"]).finish();
     }
 }
@@ -122,7 +122,7 @@ fn three_nodes_outlive_their_leader_and_give_the_bits_of_one_process() {
     let leader = dev.leader_but("");
     let name = leader["name"].as_str().unwrap().to_owned();
     dev.said(&["submit", "study.toml"]);
-    // All that only the leader had lies elsewhere too, or it would take it along.
+    // The data must be fully replicated, or it would be lost with the leader.
     assert_eq!(dev.json(&["status", "small", "--json"])["data_lacking"], 0);
     std::fs::remove_file(sandbox.path("classes.csv")).unwrap();
     kill(&leader);

@@ -1,5 +1,4 @@
-//! What a computer trains on: the list of it, and a study on a graphics card. Software that behaves like a
-//! card stands in for one.
+//! The device list, and a study on a GPU. A software adapter stands in for the GPU.
 
 use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
@@ -40,7 +39,7 @@ fn a_study_on_a_card_learns_what_it_learns_on_the_processor() {
         losses.sort_by_key(|(trial, _)| *trial);
         losses
     };
-    // `auto` prefers a card.
+    // `auto` prefers a GPU.
     for ((trial, here), (_, there)) in losses("cpu").into_iter().zip(losses("auto")) {
         assert!((there / here - 1.0).abs() < 1e-3, "trial {trial}: {there} against {here}");
     }

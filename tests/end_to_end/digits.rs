@@ -1,4 +1,4 @@
-//! The study of the README, as a newcomer runs it, and what it leaves behind.
+//! The README's study, run as a new user would, and the files that it produces.
 
 use crate::process::Finished;
 use crate::sandbox::Sandbox;
@@ -50,7 +50,7 @@ fn assert_tables_are_whole(sandbox: &Sandbox, run: &str) {
     assert_eq!(metrics.len(), 16 * 5);
 }
 
-/// Every line of a study that went well.
+/// Asserts the output of a successful run.
 fn assert_tells_the_story(run: &Finished) {
     assert!(run.out.contains("16 trials × 5 epochs over 8 partitions on 4 slots"), "{}", run.out);
     assert_eq!(run.out.matches("  epoch ").count(), 16 * 5 + 1, "a line an epoch, and the head");

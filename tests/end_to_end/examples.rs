@@ -1,4 +1,4 @@
-//! The studies in `examples/`: those whose data is there run, the others lack nothing else.
+//! The studies in `examples/` run, or fail only because their data is absent.
 
 use crate::sandbox::Sandbox;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Tables for other programs: one content in three formats.
+//! Exported tables: the same content as CSV, JSON and Parquet.
 
 use crate::sandbox::Sandbox;
 use parquet::file::reader::{FileReader, SerializedFileReader};

@@ -1,4 +1,5 @@
-//! Trials that fail: a model that panics, a loss that is no number. The study goes on without them.
+//! Failing trials: a model that panics or hangs, a loss that is NaN. The study continues without
+//! them.
 
 use crate::process::Finished;
 use crate::sandbox::Sandbox;
@@ -43,7 +44,7 @@ fn a_trial_that_panics_late_keeps_its_earlier_epochs() {
     assert!(failed.iter().all(|event| event["epoch"] == 3), "{failed:?}");
 }
 
-/// A grid of a learning rate that learns and one that no float survives.
+/// A grid of two learning rates: one converges and one overflows.
 const ONE_DIVERGES: [&str; 8] = [
     "--set",
     "search.sampler=grid",
@@ -93,7 +94,7 @@ fn a_model_that_hangs_fails_its_trial_and_frees_its_slot() {
     let arguments = ["--set", "budget.stall=2s", "--plain"];
     let run = sandbox.study("run", &arguments).faults("hang:3").finish().expect(0);
     assert!(run.out.contains("it hung: no batch for"), "{run:#?}");
-    // After the third time only another process gets rid of the threads, and goes on by itself.
+    // After the third hang only a new process can shed the stuck threads; it resumes automatically.
     assert!(run.err.contains("must resume in another process"), "{run:#?}");
     assert!(run.out.contains(" failed "), "{run:#?}");
     let hashes = sandbox.hashes("run");

@@ -1,4 +1,4 @@
-//! File systems that are slow, or lack locks or hard links: a preloaded library stands in for them.
+//! File systems that are slow, or lack locks or hard links, emulated with `LD_PRELOAD`.
 
 use crate::sandbox::Sandbox;
 use std::process::Command;

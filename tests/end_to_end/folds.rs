@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 
 const DATA: &str = "[data]\npath = \"table.csv\"\ntarget = \"y\"\n";
 
-/// `y` follows from `x`, but for noise that one model of 200 rows can learn by heart.
+/// `y` is linear in `x`, plus noise that a model can memorise on 200 rows.
 fn with_table(study: &str) -> Sandbox {
     let sandbox = Sandbox::new();
     let rows = |rows: std::ops::Range<usize>| {

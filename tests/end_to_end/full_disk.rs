@@ -1,18 +1,17 @@
-//! A disk that fills up: said clearly, and after some room is made the study ends as if nothing
-//! had happened.
+//! A full disk is reported clearly, and once space is freed the study ends with the same result.
 
 use crate::process::Finished;
 use crate::sandbox::Sandbox;
 use crate::small_disk::SmallDisk;
 use std::fs;
 
-/// From too small for a journal to too small for the checkpoints of six trials.
+/// Disk sizes, from too small for a journal to too small for the checkpoints of six trials.
 const KILOBYTES: [u32; 5] = [40, 120, 240, 400, 700];
 
-/// Room for everything.
+/// Enough space for the whole run, in kilobytes.
 const PLENTY: u32 = 64 << 10;
 
-/// Checkpoints of a megabyte together.
+/// Makes the checkpoints total about a megabyte.
 const WIDE: [&str; 2] = ["--set", "model.hidden=[64, 64]"];
 
 fn assert_is_told(stopped: &Finished, kilobytes: u32) {

@@ -1,5 +1,5 @@
-//! Studies that go on: with a larger budget, with configurations that somebody knows, with what earlier
-//! ones have found, and with a study file that has changed.
+//! Continuing studies: with a larger budget, with enqueued configurations, warm-started from
+//! earlier studies, and with a changed study file.
 
 use crate::run_record::RunRecord;
 use crate::sandbox::Sandbox;
@@ -53,7 +53,7 @@ fn a_configuration_that_somebody_knows_is_tried_next() {
     assert_eq!((study.trials.len(), tried.len()), (6, 1), "it is one of the study's trials");
     assert_eq!(tried[0].end, Some(End::Completed));
 
-    // Of a study that has had all its trials it is one more.
+    // With the trial budget spent, the configuration runs once the study is extended.
     let late = sandbox.wallaby(&["enqueue", "run", "learning_rate=0.125"]).finish().expect(0);
     late.complains("`wallaby extend run --trials +1` runs this trial");
     sandbox.wallaby(&["extend", "run", "--trials", "+1"]).finish().expect(0);
@@ -70,7 +70,7 @@ fn a_study_learns_from_earlier_ones() {
     sandbox.run("run", &informed);
     sandbox.run("ignorant", &["--set", "search.sampler=tpe"]);
     assert_ne!(sandbox.hashes("run"), sandbox.hashes("ignorant"));
-    // It has taken in what it needs.
+    // The run has copied the earlier results and no longer needs their folder.
     std::fs::remove_dir_all(sandbox.path("earlier")).unwrap();
     sandbox.wallaby(&["verify", "run"]).finish().expect(0);
     sandbox.wallaby(&["extend", "run", "--trials", "8"]).finish().expect(0);
@@ -93,7 +93,7 @@ fn whoever_changed_the_study_of_an_unfinished_run_is_asked_what_is_meant() {
     extended.await_event("epoch_finished");
     extended.signal("INT");
     extended.finish().expect(12);
-    // Now the file says what the run has.
+    // Now the study file matches the run.
     sandbox.wallaby(&["run", "study.toml"]).finish().expect(0);
     assert_eq!(RunRecord::read(&sandbox.path("runs/small-2")).study.trials.len(), 8);
     assert_eq!(sandbox.list("runs"), ["small-1", "small-2"]);

@@ -1,5 +1,5 @@
-//! A run folder of any size without the computing: the journal that the program would have
-//! written, appended to a real journal.
+//! Generates a run folder of any size without training, by appending synthetic records to a real
+//! journal.
 
 use crate::sandbox::{Sandbox, noise};
 use std::fs;
@@ -16,20 +16,20 @@ use wallaby_actors::history::entries_of;
 use wallaby_journal::journal_of;
 use wallaby_journal::{Journal, read_journal};
 
-/// How large.
+/// The dimensions of a synthetic run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Size {
-    /// Trials, a multiple of the slots.
+    /// The number of trials; must be a multiple of `slots`.
     pub(crate) trials: u32,
-    /// Epochs of each.
+    /// Epochs per trial.
     pub(crate) epochs: u32,
-    /// Partitions; each epoch has one unit more, its validation.
+    /// Training units per epoch; validation adds one more.
     pub(crate) partitions: u32,
     /// Slots, spread over two nodes.
     pub(crate) slots: u32,
 }
 
-/// When and where a unit is committed.
+/// The slot, start time and attempt number of a unit.
 #[derive(Clone, Copy)]
 struct Place {
     slot: u32,
@@ -37,7 +37,7 @@ struct Place {
     attempt: u64,
 }
 
-/// Makes a run folder of the sandbox's study at this size, changed by `alter`.
+/// Writes a run folder for the sandbox's study at this size. `alter` can modify the study.
 pub(crate) fn write(sandbox: &Sandbox, large: &str, size: Size, alter: impl FnOnce(&mut Creation)) {
     let pattern = "pattern";
     sandbox.run(pattern, &["--set", "budget.trials=1", "--set", "budget.epochs=1"]);
@@ -63,7 +63,7 @@ pub(crate) fn write(sandbox: &Sandbox, large: &str, size: Size, alter: impl FnOn
     });
 }
 
-/// A study of this size, with three more parameters.
+/// Scales the study to `size`, and adds three hyperparameters.
 fn enlarge(creation: &mut Creation, size: Size) {
     let blob = |at: u32| Blob { digest: Digest::of(&at.to_le_bytes()), rows: 60, bytes: 1000 };
     creation.manifest.partitions = (0..size.partitions).map(blob).collect();
@@ -81,7 +81,8 @@ fn enlarge(creation: &mut Creation, size: Size) {
     space.insert("hidden".into(), Domain::Choice(vec![8.into(), 32.into(), 128.into()]));
 }
 
-/// The journal: as many trials at once as there are slots, each a slot further after every unit.
+/// The journal entries: one concurrent trial per slot, each hopping to the next slot after every
+/// unit.
 fn entries(creation: Creation, size: Size) -> Vec<Entry> {
     let space = creation.spec.search.space.clone();
     let began = Record::TermBegan { term: Term(1), numerics: Digest::of(b"numerics") };
@@ -100,7 +101,6 @@ fn entries(creation: Creation, size: Size) -> Vec<Entry> {
     log.entries
 }
 
-/// A journal in the making.
 struct Log {
     entries: Vec<Entry>,
     size: Size,
@@ -112,7 +112,7 @@ impl Log {
         self.entries.push(Entry { at: Moment(at.max(after)), record });
     }
 
-    /// As many trials as slots, from their first epoch to their last.
+    /// Appends one trial per slot, from the first epoch to the last.
     fn wave(&mut self, wave: u32) {
         let Size { epochs, partitions, slots, .. } = self.size;
         for step in 0..epochs * (partitions + 1) {
@@ -176,7 +176,7 @@ fn commit(unit: Unit, place: Place, millis: u64, step: u32) -> Commit {
     }
 }
 
-/// Units of 50 each.
+/// Each trial has 50 units.
 #[test]
 #[ignore = "writes runs for benches/pages.py into the folder that WALLABY_RUNS names"]
 fn runs_of_all_sizes() {

@@ -1,4 +1,4 @@
-//! Looking at runs: finished, killed, under way, damaged. Looking never gets in the way.
+//! Inspecting finished, killed, running and corrupt runs. Inspection never disturbs a run.
 
 use crate::sandbox::Sandbox;
 use crate::small_disk::SmallDisk;
@@ -37,7 +37,7 @@ fn state_of(run: &Json) -> (&str, &str) {
     (run["run"].as_str().unwrap(), run["state"].as_str().unwrap())
 }
 
-/// The keys of the first object in a listing, in the order in which they stand there.
+/// The keys of the first object in a JSON listing, in their printed order.
 fn keys(listed: &str) -> Vec<&str> {
     let first = listed.split_once('{').unwrap().1;
     let indent = &first[..first.find('"').unwrap()];

@@ -1,5 +1,5 @@
-//! The live view on a real terminal: `script` (of util-linux) makes one, an emulator tells what it
-//! shows. Says so and skips where there is no `script`.
+//! The live view on a real terminal: `script` (util-linux) provides the pty, and an emulator
+//! renders the screen. Skipped with a notice if `script` is not installed.
 
 use crate::process::{Finished, Invocation, Process};
 use crate::sandbox::Sandbox;
@@ -12,11 +12,11 @@ use vt100::Parser;
 const ROWS: NonZero<u16> = NonZero::new(26).unwrap();
 const COLUMNS: NonZero<u16> = NonZero::new(80).unwrap();
 
-/// `wallaby run study.toml --run RUN` on a terminal; notes its process in the file `pid`,
-/// its terminal in the file `tty`.
+/// Runs `wallaby run study.toml --run RUN` on a terminal. Writes its process id to the file `pid`
+/// and its terminal's path to the file `tty`.
 fn on_terminal(sandbox: &Sandbox, run: &str, arguments: &str) -> Option<Invocation> {
     if Command::new("script").arg("--version").output().is_err() {
-        // Past the test runner, which keeps what is printed to itself.
+        // Bypass the test's output capture, so that the skip is visible.
         let words = b"SKIPPED: the live view on a terminal, as there is no `script` here\n";
         std::io::stderr().write_all(words).unwrap();
         return None;
@@ -47,8 +47,8 @@ fn signal(sandbox: &Sandbox, name: &str) {
     assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success(), "{kill}");
 }
 
-/// What stands on the terminal at the end, which is in order: the last thing said about the cursor
-/// is that it is shown, and it stands at the start of a line.
+/// The final screen contents. Asserts that the terminal was restored: the cursor is visible and at
+/// the start of a line.
 #[track_caller]
 fn last_screen(finished: &Finished) -> String {
     let mut terminal = Parser::new(ROWS, COLUMNS, 0);
@@ -59,7 +59,7 @@ fn last_screen(finished: &Finished) -> String {
     screen.contents()
 }
 
-/// Nothing of the view is left on the terminal.
+/// Asserts that nothing of the live view remains on the screen.
 #[track_caller]
 fn assert_no_leftovers(screen: &str) {
     for leftover in ["█", "░", "slot 0", "trials ended", "best  "] {
@@ -133,7 +133,7 @@ fn what_the_shell_writes_while_the_study_is_stopped_stays() {
     let Some(invocation) = on_terminal(&sandbox, "run", "") else { return };
     let mut process = invocation.faults("delay:100").start();
     await_frame(&mut process, "slot 0  trial ");
-    // `script` stops with its child, and lets it go on when it goes on itself.
+    // `script` stops when its child does, and resumes the child when it is resumed itself.
     signal(&sandbox, "STOP");
     process.await_stopped();
     let tell = format!("echo '[1]+  Stopped' > {}", sandbox.read("tty").trim());

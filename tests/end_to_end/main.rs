@@ -1,7 +1,7 @@
-//! The real program, driven as its users and its accidents drive it: studies run, killed, paused,
-//! damaged and resumed, one claim a test. Every wait has a deadline.
+//! End-to-end tests of the real binary, with users' commands and injected faults: studies are run,
+//! killed, paused, corrupted and resumed. One claim per test; every wait has a timeout.
 //!
-//! Only on systems with signals; what needs more (a disk to fill) says so when it is skipped.
+//! Unix only. Tests that need more, such as a disk to fill, print a notice when they are skipped.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]

@@ -1,4 +1,4 @@
-//! Mistakes that people make, and what the program says to each: `docs/mistakes.md` shows it.
+//! Common user errors and their messages, which `docs/mistakes.md` documents.
 
 mod scenes;
 
@@ -9,16 +9,15 @@ use std::io::Write as _;
 
 const PAGE: &str = "mistakes.md";
 
-/// A mistake: what it is, how it is made, what it says to that.
+/// A user error, and how to reproduce it.
 pub(super) struct Mistake {
     title: &'static str,
-    /// The arguments, parted by blanks.
+    /// The arguments, separated by spaces.
     command: &'static str,
-    /// How it is made.
     scene: scenes::Scene,
 }
 
-/// A number of a process is another each time; so is the folder of a test.
+/// Replaces process ids and the sandbox path, which differ between runs.
 fn normal(sandbox: &Sandbox, told: &str) -> String {
     let folder = sandbox.path("").display().to_string();
     let told = told.replace(&folder, "").replace(folder.trim_end_matches('/'), ".");
@@ -30,7 +29,7 @@ fn normal(sandbox: &Sandbox, told: &str) -> String {
     told.trim_end().to_owned()
 }
 
-/// A text whose first digits are always the same.
+/// Replaces leading digits with a fixed number.
 fn without_number(text: &str) -> String {
     let rest = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
     if rest.len() == text.len() { text.to_owned() } else { format!("4711{rest}") }
@@ -50,7 +49,7 @@ fn section(number: usize, mistake: &Mistake) -> Option<String> {
     Some(text)
 }
 
-/// The section of this number as it stands in the page.
+/// The section with this number in the current page.
 fn as_it_stands(page: &str, number: usize) -> String {
     let found = page.split("\n## ").find(|part| part.starts_with(&format!("{number}. ")));
     found.map(|part| format!("\n## {part}")).unwrap_or_default()
@@ -61,7 +60,7 @@ fn what_is_said_to_every_mistake_is_what_is_documented() {
     let (_, page) = pages::parts(PAGE);
     let sections = (1..).zip(scenes::MISTAKES).map(|(number, mistake)| {
         section(number, mistake).unwrap_or_else(|| {
-            // Past the test runner, which keeps what is printed to itself.
+            // Bypass the test's output capture, so that the skip is visible.
             let words = format!("SKIPPED: {}, which cannot be made here\n", mistake.title);
             std::io::stderr().write_all(words.as_bytes()).unwrap();
             as_it_stands(&page, number)

@@ -1,4 +1,4 @@
-//! Studies at the edge of what is allowed, and folders with names that nobody would choose.
+//! Edge cases: extreme study settings and unusual folder names.
 
 use crate::process::Invocation;
 use crate::run_record::RunRecord;

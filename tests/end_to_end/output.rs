@@ -1,4 +1,4 @@
-//! What the program shows, and to whom: people, scripts, and readers that have gone away.
+//! Output for people and for scripts, and behaviour when the reader closes the pipe.
 
 use crate::process::Invocation;
 use crate::sandbox::Sandbox;

@@ -1,4 +1,4 @@
-//! A model from outside, as in `examples/own_model.rs`: the same program with one more family.
+//! A user-defined model, as in `examples/own_model.rs`: the same binary with one more family.
 
 use crate::process::Invocation;
 use crate::sandbox::Sandbox;
@@ -24,7 +24,7 @@ fn a_network_of_ones_own_is_searched_like_any_other() {
     let best = own(&["best", "run"]).finish().expect(0).out;
     assert!(best.contains("residual"), "{best}");
 
-    // Without the family the study is not understood, and the run not continued.
+    // The stock binary rejects the study file, but can still read the run.
     let refused = sandbox.study("other", &[]).finish().expect(3);
     refused.complains(
         "model.family = \"residual\": expected one of cnn, command, function, linear, mlp",

@@ -1,5 +1,5 @@
-//! Pages of `docs/` that end in what the program itself says. Where it says something else, the
-//! test fails. To write these parts anew:
+//! Pages of `docs/` whose last part is generated from the program's output. The tests fail if a
+//! page is out of date. To regenerate them:
 //!
 //! `WALLABY_WRITE_PAGES=1 cargo test --release --test end_to_end documented`
 
@@ -13,7 +13,7 @@ use wallaby::study_file::{SECTIONS, StudyFile};
 use wallaby::wallaby_data::METRICS;
 use wallaby::wallaby_train::Declared;
 
-/// What follows this line of a page is written by a test.
+/// Everything after this line of a page is generated.
 const MARK: &str = "<!-- written by a test, see tests/end_to_end/pages.rs -->\n";
 
 /// Keys whose values no single error message describes.
@@ -26,14 +26,15 @@ const VALUES: [(&str, &str); 3] = [
 /// Keys whose default depends on the rest of the file. Their meaning states it.
 const VARYING_DEFAULTS: [&str; 4] = ["data.path", "search.space", "search.lag", "budget.epochs"];
 
-/// The two parts of a page: that of its authors, and that of the tests.
+/// Splits a page into its hand-written and its generated part.
 pub(crate) fn parts(page: &str) -> (String, String) {
     let text = fs::read_to_string(path(page)).unwrap();
     let (head, written) = text.split_once(MARK).unwrap_or_else(|| panic!("{page} lacks {MARK}"));
     (head.to_owned(), written.to_owned())
 }
 
-/// Requires that a page ends in `said`, or writes it.
+/// Asserts that a page's generated part equals the given text, or rewrites it if
+/// `WALLABY_WRITE_PAGES` is set.
 pub(crate) fn compare(page: &str, said: &str) {
     let (head, old) = parts(page);
     if std::env::var_os("WALLABY_WRITE_PAGES").is_some() {
@@ -63,7 +64,7 @@ fn every_command_is_documented() {
     compare("commands.md", &help(&Sandbox::new(), "wallaby"));
 }
 
-/// The help of a command, and of those under it.
+/// The help of a command and of its subcommands.
 fn help(sandbox: &Sandbox, command: &str) -> String {
     let arguments: Vec<&str> = command.split(' ').skip(1).chain(["--help"]).collect();
     let text = sandbox.wallaby(&arguments).finish().expect(0).out;
@@ -178,12 +179,12 @@ fn table(first: &str) -> String {
     format!("| {first} | Value | Default | Meaning |\n|---|---|---|---|\n")
 }
 
-/// A default as a file would say it; nothing if there is none.
+/// A default in study file syntax; empty if there is none.
 fn shown(default: &Json) -> String {
     match default.get("name").unwrap_or(default) {
         Json::Null => String::new(),
         Json::Object(empty) if empty.is_empty() => String::new(),
-        // The name of the study is that of its data.
+        // The study's default name is that of its data file.
         Json::String(text) if text.is_empty() || text == "x" => String::new(),
         value => format!("`{value}`"),
     }

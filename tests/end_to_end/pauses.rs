@@ -1,4 +1,5 @@
-//! Signals: the first pauses after the units at hand, the second leaves at once, both resume.
+//! Signals: the first pauses after the running units, the second exits at once. The run resumes
+//! after either.
 
 use crate::process::Invocation;
 use crate::run_record::RunRecord;
@@ -60,7 +61,7 @@ fn a_paused_run_has_its_results_so_far() {
 fn a_second_signal_leaves_at_once_and_resumes() {
     let sandbox = Sandbox::new();
     let expected = sandbox.undisturbed(&[]);
-    // Units that would keep the pause waiting past every deadline.
+    // Units so long that the pause would outlast every timeout.
     let mut process = sandbox.study("run", &["--json"]).faults("delay:600000").start();
     process.await_event("trial_proposed");
     process.signal("INT");

@@ -1,5 +1,5 @@
-//! The best model answers for rows of a file: as well as it did when it was measured, however
-//! the columns lie, and with words where they do not fit.
+//! `wallaby predict`: accuracy matches validation, column order does not matter, and invalid input
+//! gives clear errors.
 
 use crate::run_record::{RunRecord, flip_byte};
 use crate::sandbox::{Sandbox, noise};
@@ -16,7 +16,7 @@ fn predict(sandbox: &Sandbox, run: &str, data: &str) -> String {
     sandbox.wallaby(&["predict", run, "--data", data]).finish().expect(0).out
 }
 
-/// The share of the answers that are the label at the end of the row.
+/// The fraction of predictions that equal the label in the last column.
 fn accuracy(answers: &str, data: &str) -> f64 {
     let (answers, data) = (rows(answers), rows(data));
     assert_eq!(answers.len(), data.len());

@@ -1,4 +1,4 @@
-//! What a run or a node stores is for its owner only.
+//! Files that a run or a node stores are readable only by their owner.
 
 use crate::cluster::harness::Layout;
 use crate::cluster::reference::Plot;
@@ -7,7 +7,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// How many files and folders there are below a path, all of which must be for their owner only.
+/// Asserts owner-only permissions on `path` and everything below it, and returns the number of
+/// entries.
 #[track_caller]
 fn require_private(path: &Path) -> usize {
     let about = fs::metadata(path).unwrap();

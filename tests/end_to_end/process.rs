@@ -1,5 +1,5 @@
-//! The program as a running process: its lines as they come, its signals, its end.
-//! Kills only what it started, and nothing outlives it.
+//! Runs the binary as a child process: streams its output, sends it signals and waits for its exit.
+//! Kills only the processes that it started, and none outlives its handle.
 
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use serde_json::Value as Json;
@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// How long anything may take. Far more than it needs on a busy machine.
+/// The timeout of every wait; generous even for a loaded machine.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The environment variable that injects faults.
@@ -19,46 +19,46 @@ const FAULTS: &str = "WALLABY_FAULTS";
 /// The environment variable that names a cluster.
 const CLUSTER: &str = "WALLABY_CLUSTER";
 
-/// A command line of the program, not yet started.
+/// A builder for a command line.
 pub(crate) struct Invocation(Command);
 
 impl Invocation {
-    /// `program` in `folder`, without faults.
+    /// Runs `program` in `folder`, with no injected faults, cluster or GPUs.
     pub(crate) fn new(program: &Path, folder: &Path, arguments: &[&str]) -> Self {
         let mut command = Command::new(program);
         command.args(arguments).current_dir(folder).env_remove(FAULTS).env_remove(CLUSTER);
         command.env("CUDA_VISIBLE_DEVICES", "");
-        // Nobody is logged in to a cluster.
+        // Hide any saved cluster login.
         command.env("XDG_CONFIG_HOME", folder.join("nobody"));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Self(command)
     }
 
-    /// With one more argument, of any bytes.
+    /// Appends an argument, which need not be UTF-8.
     pub(crate) fn argument(mut self, argument: impl AsRef<std::ffi::OsStr>) -> Self {
         self.0.arg(argument);
         self
     }
 
-    /// With this in its environment.
+    /// Sets an environment variable.
     pub(crate) fn variable(mut self, name: &str, value: &str) -> Self {
         self.0.env(name, value);
         self
     }
 
-    /// Without this in its environment.
+    /// Removes an environment variable.
     pub(crate) fn without(mut self, name: &str) -> Self {
         self.0.env_remove(name);
         self
     }
 
-    /// With these faults injected.
+    /// Sets `WALLABY_FAULTS`.
     pub(crate) fn faults(mut self, faults: &str) -> Self {
         self.0.env(FAULTS, faults);
         self
     }
 
-    /// Started.
+    /// Spawns the process.
     pub(crate) fn start(mut self) -> Process {
         let mut child = self.0.spawn().unwrap();
         let out = lines_of(child.stdout.take().unwrap());
@@ -66,13 +66,13 @@ impl Invocation {
         Process { child, out: Some(out), err, seen: String::new(), complaints: String::new() }
     }
 
-    /// Run to its end.
+    /// Runs the process to completion.
     pub(crate) fn finish(self) -> Finished {
         self.start().finish()
     }
 }
 
-/// Lines as they are written; hangs up once nobody listens.
+/// Streams lines to a channel, and closes the stream once the receiver is dropped.
 fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, receiver) = channel();
     std::thread::spawn(move || {
@@ -88,7 +88,7 @@ fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
     receiver
 }
 
-/// A started program.
+/// A running process.
 pub(crate) struct Process {
     child: Child,
     out: Option<Receiver<String>>,
@@ -98,12 +98,11 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Its number.
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// The next line of its output, `None` once it has closed it.
+    /// The next line of standard output, or `None` at its end.
     pub(crate) fn next_line(&mut self) -> Option<String> {
         let line = next(self.out.as_ref().expect("nobody hung up"), Instant::now() + DEADLINE)?;
         self.seen += &line;
@@ -115,7 +114,7 @@ impl Process {
         self.next_line().map(|line| event(&line))
     }
 
-    /// The next event of this name.
+    /// Skips to the next event with this name.
     pub(crate) fn await_event(&mut self, name: &str) -> Json {
         while let Some(event) = self.next_event() {
             if event["event"] == name {
@@ -125,7 +124,7 @@ impl Process {
         panic!("it ended before {name}: {}", self.seen);
     }
 
-    /// The next complaint that contains `words`.
+    /// Reads standard error up to the next line that contains `words`.
     pub(crate) fn await_complaint(&mut self, words: &str) {
         while let Some(line) = next(&self.err, Instant::now() + DEADLINE) {
             self.complaints += &line;
@@ -136,7 +135,7 @@ impl Process {
         panic!("it ended before {words:?}: {}", self.complaints);
     }
 
-    /// Takes in events for so long, or until its end.
+    /// Reads standard output for `span`, or until it ends.
     pub(crate) fn watch(&mut self, span: Duration) {
         let until = Instant::now() + span;
         let lines = self.out.as_ref().expect("nobody hung up");
@@ -145,7 +144,7 @@ impl Process {
         }
     }
 
-    /// Closes the reading end of its output.
+    /// Closes the read end of standard output.
     pub(crate) fn hang_up(&mut self) {
         self.out = None;
     }
@@ -163,13 +162,13 @@ impl Process {
         assert!(status.is_some_and(|status| status.stopped()), "it ended");
     }
 
-    /// Kills it as an accident would: no handler runs.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(mut self) -> Finished {
         self.child.kill().unwrap();
         self.finish()
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub(crate) fn finish(mut self) -> Finished {
         let until = Instant::now() + DEADLINE;
         while let Some(line) = self.out.as_ref().and_then(|lines| next(lines, until)) {
@@ -178,7 +177,7 @@ impl Process {
         while let Some(line) = next(&self.err, until) {
             self.complaints += &line;
         }
-        // It has closed both streams: it is at its end.
+        // Both streams are closed, so the process is exiting.
         let status = self.child.wait().unwrap();
         let (out, err) = (std::mem::take(&mut self.seen), std::mem::take(&mut self.complaints));
         Finished { status, out, err }
@@ -187,7 +186,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended long ago.
+        // It may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -208,13 +207,13 @@ fn event(line: &str) -> Json {
     event
 }
 
-/// A program at its end.
+/// The exit status and output of a process.
 #[derive(Debug)]
 pub(crate) struct Finished {
     status: ExitStatus,
-    /// What it wrote to standard output.
+    /// Standard output.
     pub(crate) out: String,
-    /// What it wrote to standard error.
+    /// Standard error.
     pub(crate) err: String,
 }
 
@@ -229,14 +228,14 @@ impl Finished {
         self.status.signal()
     }
 
-    /// Itself, if this is its exit code.
+    /// Asserts the exit code.
     #[track_caller]
     pub(crate) fn expect(self, code: i32) -> Self {
         assert_eq!(self.code(), Some(code), "{self:#?}");
         self
     }
 
-    /// Itself, if it complained in these words.
+    /// Asserts that standard error contains `words`.
     #[track_caller]
     pub(crate) fn complains(self, words: &str) -> Self {
         assert!(self.err.contains(words), "{words:?} is not in {self:#?}");
@@ -248,7 +247,7 @@ impl Finished {
         self.out.lines().map(event).collect()
     }
 
-    /// Its events of one name.
+    /// Its events with this name.
     pub(crate) fn events_named(&self, name: &str) -> Vec<Json> {
         self.events().into_iter().filter(|event| event["event"] == name).collect()
     }

@@ -1,4 +1,5 @@
-//! Scripts, functions and classes of users: the examples in `examples/python`, and what happens to them.
+//! Users' scripts, functions and classes: the examples in `examples/python`, and their failure
+//! modes.
 
 mod clusters;
 mod code;
@@ -23,7 +24,7 @@ fn example(name: &str) -> String {
 const COMMAND: &str = "model.command = 'python3 train.py {x}'";
 const FUNCTION: &str = "model.function = 'train.py:objective'";
 
-/// `train.py`, and a `study.toml` of dotted keys that minimises `loss`.
+/// A sandbox with `train.py`, and a `study.toml` of dotted keys that minimises `loss`.
 fn project(model: &str, keys: &[&str], script: &str) -> Sandbox {
     let sandbox = Sandbox::new();
     sandbox
@@ -100,7 +101,7 @@ fn a_function_is_searched_and_goes_on_after_a_kill() {
     assert!(best(&sandbox, "run")["objective"].as_f64().unwrap() < 0.01);
 }
 
-/// The processes that run with this word among their arguments.
+/// The number of processes that have `word` among their arguments.
 fn running(word: &str) -> usize {
     let folders = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let lines = folders.filter_map(|it| std::fs::read_to_string(it.path().join("cmdline")).ok());
@@ -110,7 +111,7 @@ fn running(word: &str) -> usize {
 #[test]
 fn nothing_is_left_of_a_program_when_wallaby_is_killed() {
     let sandbox = Sandbox::new();
-    // Between two epochs it is stopped; one that it has started is in a session of its own.
+    // The program is suspended between epochs, and has a child in a separate session.
     let command =
         "setsid sleep 271828 & for i in 1 2 3 4 5 6 7 8 9; do echo loss: $i; sleep 0.1; done; wait";
     let study = format!(
@@ -192,7 +193,7 @@ fn a_cluster_runs_the_code_that_a_study_brings_along() {
     );
     let dev = Dev::start(&sandbox, "2", "");
     dev.wallaby(&["submit", "code/study.toml", "--name", "own"]).finish().expect(0);
-    // What is there is what travelled.
+    // Remove the source, so that only the uploaded snapshot can run.
     std::fs::remove_dir_all(sandbox.path("code")).unwrap();
     dev.wallaby(&["wait", "own"]).finish().expect(0);
     let log = dev.said(&["logs", "own", "0"]);
@@ -247,7 +248,7 @@ fn a_network_in_pytorch_hops_and_ends_in_the_same_bits() {
     run("two", "2").finish().expect(0);
     assert_eq!(sandbox.hashes("one"), sandbox.hashes("two"));
     sandbox.wallaby(&["verify", "one"]).finish().expect(0);
-    // One process trains all trials here, and each has a log of its own.
+    // One process trains all trials here, but each trial has its own log.
     (0..3).for_each(|trial| assert!(sandbox.path(format!("one/logs/trial-{trial}.txt")).exists()));
     assert!(best(&sandbox, "one")["objective"].as_f64().unwrap() > 0.9);
 }

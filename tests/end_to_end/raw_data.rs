@@ -1,15 +1,15 @@
-//! Tables as people have them, and study files that say no more than they must.
+//! Raw, unprocessed tables, and minimal study files.
 
 use crate::sandbox::{Sandbox, noise};
 use serde_json::Value as Json;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-/// The shortest study that there is, and a little data to be quick with.
+/// The minimal study file.
 const SHORTEST: &str = "[data]\npath = \"people.csv\"\ntarget = \"bought\"\n";
 const QUICK: [&str; 4] = ["--set", "budget.trials=2", "--set", "budget.epochs=3"];
 
-/// One line of a table with words, gaps, dates and numbers. Who buys follows from town and age.
+/// One row with categories, missing values, dates and numbers. The target depends on town and age.
 fn person(row: usize) -> [String; 5] {
     let town = ["Łódź", "Oslo", "Rome"][row % 3];
     let age = 20.0 + (60.0 * noise(row, 0)).round();
@@ -31,7 +31,7 @@ fn sandbox() -> Sandbox {
     sandbox
 }
 
-/// The answers to the rows, and those that stand beside them.
+/// The accuracy of the predictions in this column of a CSV.
 fn share_right(answers: &str, column: usize) -> f64 {
     let mut reader = csv::Reader::from_reader(answers.as_bytes());
     let rows: Vec<csv::StringRecord> = reader.records().map(Result::unwrap).collect();
@@ -137,7 +137,7 @@ fn a_series_is_forecast_from_its_past() {
     assert!(r2 > 0.95, "{best}");
 }
 
-/// The Python of this machine that has PyTorch.
+/// A Python interpreter that has PyTorch, or `None` after printing a skip notice.
 pub(crate) fn python() -> Option<String> {
     let python = std::env::var("WALLABY_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let found = Command::new(&python).args(["-c", "import torch, safetensors"]).output();
@@ -167,7 +167,7 @@ fn pytorch_gives_the_same_answers_from_the_same_raw_rows() {
     assert_same(&ours, &theirs, &String::from_utf8_lossy(&output.stderr));
 }
 
-/// The same words, and numbers that differ by rounding alone.
+/// Asserts that two CSVs have equal strings, and numbers that differ only by rounding.
 fn assert_same(ours: &str, theirs: &str, error: &str) {
     assert_eq!(ours.lines().count(), theirs.lines().count(), "{error}");
     for (one, other) in ours.lines().zip(theirs.lines()) {

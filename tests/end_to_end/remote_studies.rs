@@ -1,10 +1,10 @@
-//! Commands that read runs, and those that speak to a cluster, on a study that a cluster has done.
+//! Run-reading and cluster commands, on a study that ran on a cluster.
 
 use crate::dev_cluster::Dev;
 use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
 
-/// A cluster with a study that has ended, which has also ended as the run `runs/mine`.
+/// A cluster with an ended study, which has also been run locally as `runs/mine`.
 fn cluster(sandbox: &Sandbox) -> Dev<'_> {
     sandbox.run("runs/mine", &[]);
     let dev = Dev::start(sandbox, "1", "");
@@ -100,7 +100,7 @@ fn the_weights_of_any_trial_come_back_to_the_same_bits() {
         std::fs::read(sandbox.path("last")).unwrap()
     });
     assert!(here == there && here != expected);
-    // What is removed is trained again.
+    // Deleted weights are retrained.
     dev.said(&["clean", "--yes"]);
     let lost = dev.wallaby(&["weights", "runs/mine", other, "--stored"]).finish().expect(2);
     lost.complains(&format!("`wallaby weights runs/mine {other}` retrains it"));

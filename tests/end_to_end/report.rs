@@ -1,5 +1,5 @@
-//! The page of a run, opened in a browser: every figure draws, nothing is logged, whatever the run
-//! was like and whatever its user named things.
+//! The HTML report, opened in a browser: every figure renders and nothing is logged, for any kind
+//! of run and any user-chosen names.
 
 use crate::browser::{Shown, open};
 use crate::large_run::{self, Size};
@@ -7,13 +7,13 @@ use crate::sandbox::Sandbox;
 use std::fs;
 use wallaby::wallaby_core::space::Domain;
 
-/// Uses a page as a reader does.
+/// A script that interacts with the page as a reader would.
 const PROBE: &str = include_str!("report/probe.js");
 
-/// The largest page that a large run may have.
+/// The maximum size of a large run's report.
 const BYTES_MAX: u64 = 8_000_000;
 
-/// Everything has drawn, and nothing went wrong on the way.
+/// Asserts that all figures rendered without errors.
 #[track_caller]
 fn assert_whole(shown: &Shown, figures: u64) {
     assert_eq!(shown.attribute("data-errors"), "");
@@ -41,7 +41,7 @@ fn whoever_hovers_clicks_sorts_and_zooms_is_answered() {
     let sandbox = Sandbox::new();
     sandbox.study("run", &[]).faults("delay:5").finish().expect(0);
     let page = sandbox.read("run/report.html");
-    // Where it sees what the scripts of the page see.
+    // Inject the probe into the scope of the page's own scripts.
     let (before, after) = page.rsplit_once("// All of it is shown.\n").unwrap();
     sandbox.write("probed.html", format!("{before}{PROBE}{after}"));
     let Some(shown) = open(&sandbox.path("probed.html")) else { return };
@@ -111,9 +111,9 @@ fn the_page_of_an_odd_run_is_whole() {
         let Some(shown) = page_of(&sandbox, arguments) else { return };
         let figures = match arguments {
             [_, activation, ..] if activation.contains("activation") => 7,
-            // How many trials came to each rung, and what they came to there.
+            // Two more figures: the number of trials at each rung, and their scores there.
             [_, _, _, policy, ..] if policy.contains("asha") => 8,
-            // One result is no distribution.
+            // A single result has no distribution plot.
             _ => 5,
         };
         assert_whole(&shown, figures);
@@ -168,6 +168,6 @@ fn a_thousand_trials_and_a_hundred_thousand_units_stay_small() {
     let bytes = fs::metadata(&page).unwrap().len();
     assert!(bytes <= BYTES_MAX, "{bytes} bytes");
     let Some(shown) = open(&page) else { return };
-    // With the importance of the parameters, and two of them together.
+    // Includes hyperparameter importance and a plot of two hyperparameters together.
     assert_whole(&shown, 11);
 }

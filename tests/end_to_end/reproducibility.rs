@@ -1,5 +1,5 @@
-//! The same study gives the same bits: on any number of slots, from TOML or JSON, seen again by
-//! `verify`; and what changes the study changes them.
+//! Reproducibility: a study gives bit-identical results on any number of slots, from TOML or JSON,
+//! and under `verify`. Changing the study changes them.
 
 use crate::sandbox::Sandbox;
 
@@ -43,7 +43,7 @@ fn the_same_study_as_json_is_the_same_study() {
     let run = sandbox.wallaby(&["run", "study.json", "--run", "json"]).finish().expect(0);
     assert!(run.out.contains("6 trials × 3 epochs"));
     assert_eq!(sandbox.hashes("json"), expected);
-    // It is the same study even to the folder of the run.
+    // The TOML study's run folder accepts it as the same study.
     sandbox.wallaby(&["run", "study.json", "--run", "undisturbed"]).finish().expect(0);
 }
 

@@ -1,5 +1,5 @@
-//! Which folder a run is in, and who may use it: one process at a time, one study, no newer
-//! version, nothing that is not a run.
+//! Choosing and locking run folders: one process at a time, one study per folder, no newer formats,
+//! and no folders that are not runs.
 
 use crate::sandbox::Sandbox;
 use crate::small_disk::SmallDisk;

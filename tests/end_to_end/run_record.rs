@@ -1,4 +1,4 @@
-//! What a run folder says, read with the program's own library: journal, study, blobs.
+//! Reads a run folder's journal, study and blobs through the library.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,12 +11,12 @@ use wallaby::wallaby_core::unit::{Step, Unit};
 use wallaby_actors::history::entries_of;
 use wallaby_journal::read_journal;
 
-/// The record of a run that nobody has open.
+/// The contents of a run that no process has open.
 pub(crate) struct RunRecord {
     folder: PathBuf,
-    /// Everything recorded.
+    /// All records of the study.
     pub(crate) records: Vec<Record>,
-    /// What it folds to.
+    /// The state after replaying them.
     pub(crate) study: Study,
 }
 
@@ -43,23 +43,23 @@ impl RunRecord {
         commits
     }
 
-    /// Whether any record fits.
+    /// Whether any record matches the predicate.
     pub(crate) fn has(&self, fits: impl Fn(&Record) -> bool) -> bool {
         self.records.iter().any(fits)
     }
 
-    /// Where a blob lies.
+    /// The path of a blob.
     pub(crate) fn blob(&self, digest: Digest) -> PathBuf {
         let digits = digest.to_string();
         self.folder.join("blobs").join(&digits[..2]).join(&digits[2..])
     }
 
-    /// Where the newest checkpoint of a trial lies.
+    /// The path of a trial's latest checkpoint.
     pub(crate) fn newest_checkpoint(&self, trial: usize) -> PathBuf {
         self.blob(self.study.trials[trial].newest().unwrap().state)
     }
 
-    /// Where a partition lies.
+    /// The path of a partition.
     pub(crate) fn partition(&self, number: usize) -> PathBuf {
         self.blob(self.study.creation.manifest.partitions[number].digest)
     }

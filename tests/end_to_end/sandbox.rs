@@ -1,5 +1,5 @@
-//! A temporary folder with the data and the study of one test, and the program run inside.
-//! The study is small (a run takes a tenth of a second) and otherwise like any other.
+//! A temporary folder with one test's data and study, in which the binary runs. The study is
+//! ordinary but small: a run takes a tenth of a second.
 
 use crate::process::{Finished, Invocation};
 use std::fs;
@@ -35,11 +35,11 @@ epochs = 3
 slots = 2
 "#;
 
-/// A folder, removed at the end.
+/// A temporary folder, removed on drop.
 pub(crate) struct Sandbox(TempDir);
 
 impl Sandbox {
-    /// With `study.toml`, and its data in `classes.csv`.
+    /// A sandbox with `study.toml`, and its data in `classes.csv`.
     pub(crate) fn new() -> Self {
         let sandbox = Self(TempDir::with_prefix("wallaby-").unwrap());
         sandbox.write("study.toml", STUDY);
@@ -47,7 +47,7 @@ impl Sandbox {
         sandbox
     }
 
-    /// Also with a run that has ended, `runs/small-1`, and one that was killed, `runs/small-2`.
+    /// A sandbox with an ended run, `runs/small-1`, and a killed one, `runs/small-2`.
     pub(crate) fn with_ended_and_killed_run() -> Self {
         let sandbox = Self::new();
         sandbox.wallaby(&["run", "study.toml"]).finish().expect(0);
@@ -63,7 +63,7 @@ impl Sandbox {
         self.0.path().join(name)
     }
 
-    /// Writes a file, with the folders on the way to it.
+    /// Writes a file, creating its parent folders.
     pub(crate) fn write(&self, name: &str, text: impl AsRef<[u8]>) {
         let path = self.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -84,7 +84,7 @@ impl Sandbox {
         names
     }
 
-    /// The program with these arguments, in the folder.
+    /// A `wallaby` invocation with these arguments, in the sandbox.
     pub(crate) fn wallaby(&self, arguments: &[&str]) -> Invocation {
         let program = Path::new(env!("CARGO_BIN_EXE_wallaby"));
         Invocation::new(program, self.0.path(), arguments)
@@ -108,14 +108,14 @@ impl Sandbox {
         self.wallaby(&["hashes", run]).finish().expect(0).out
     }
 
-    /// The hashes of an undisturbed run of the study with these arguments.
+    /// Runs the study without faults, with these arguments, and returns its hashes.
     #[track_caller]
     pub(crate) fn undisturbed(&self, arguments: &[&str]) -> String {
         self.run("undisturbed", arguments);
         self.hashes("undisturbed")
     }
 
-    /// Copies a folder of files and folders.
+    /// Copies a folder recursively.
     pub(crate) fn copy(&self, from: &str, to: &str) {
         fs::create_dir_all(self.path(to)).unwrap();
         for name in self.list(from) {
@@ -129,7 +129,7 @@ impl Sandbox {
     }
 }
 
-/// A number in [0, 1), always the same for the same two numbers.
+/// A deterministic pseudo-random number in [0, 1) for this cell.
 pub(crate) fn noise(row: usize, column: usize) -> f64 {
     Seed::of_study(row as u64).child(&column.to_string()).unit_interval()
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use wallaby::wallaby_core::record::End;
 use wallaby::wallaby_core::study::Study;
 
-/// Runs the study with these arguments, verifies it whole, and gives what it recorded.
+/// Runs the study with these arguments, verifies all trials, and returns its final state.
 fn studied(sandbox: &Sandbox, arguments: &[&str]) -> Study {
     sandbox.run("run", arguments);
     let verified = sandbox.wallaby(&["verify", "run"]).finish().expect(0);

@@ -1,15 +1,16 @@
-//! A disk of a chosen size, to be filled or protected. Only where mounting one is allowed; a check
-//! that is to be relied on (`CI` is set) must allow it.
+//! A size-limited tmpfs, to fill up or make read-only. Tests are skipped where mounting is not
+//! allowed, except for root with `CI` set.
 
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// A mounted disk in memory; unmounted when dropped.
+/// A mounted tmpfs, unmounted on drop.
 pub(crate) struct SmallDisk<'a>(&'a Path);
 
 impl<'a> SmallDisk<'a> {
-    /// Mounts the disk on a folder, or says that the test is skipped; fails if it must not be.
+    /// Mounts a tmpfs on `folder`. Returns `None` after a skip notice, or panics if skipping is not
+    /// allowed.
     pub(crate) fn mount(folder: &'a Path, kilobytes: u32) -> Option<Self> {
         let options = format!("size={kilobytes}k");
         let mut mount = Command::new("mount");
@@ -17,7 +18,8 @@ impl<'a> SmallDisk<'a> {
         Self::mounted(mount, folder)
     }
 
-    /// Mounts a file on itself: nobody can remove it. Otherwise as [`SmallDisk::mount`].
+    /// Bind-mounts a file onto itself, so that it cannot be deleted. Skips like
+    /// [`SmallDisk::mount`].
     pub(crate) fn hold(file: &'a Path) -> Option<Self> {
         let mut mount = Command::new("mount");
         mount.arg("--bind").args([file, file]);
@@ -30,7 +32,7 @@ impl<'a> SmallDisk<'a> {
         }
         let must = std::env::var_os("CI").is_some() && is_root();
         assert!(!must, "a disk cannot be mounted, and with CI set no test is skipped for it");
-        // Past the test runner, which keeps what is printed to itself.
+        // Bypass the test's output capture, so that the skip is visible.
         let words = b"SKIPPED: a small disk, as mounting one is not allowed\n";
         std::io::stderr().write_all(words).unwrap();
         None
@@ -41,7 +43,7 @@ impl<'a> SmallDisk<'a> {
         self.remount(&format!("size={kilobytes}k"));
     }
 
-    /// From now on nothing can be written to it.
+    /// Remounts it read-only.
     pub(crate) fn protect(&self) {
         self.remount("ro");
     }

@@ -53,7 +53,8 @@ fn extends(now: &Json, then: &Json) -> bool {
     }
 }
 
-/// The study `at` has the trials, metrics, best model and predictions of `expected/NAME`.
+/// Asserts that the study `at` has the trials, metrics, best model and predictions of
+/// `expected/NAME`.
 fn assert_whole(sandbox: &Sandbox, name: &str, at: &str) {
     assert_whole_by(|line| succeed(sandbox, line), sandbox, name, at);
 }
@@ -79,7 +80,7 @@ fn assert_whole_by(wallaby: impl Fn(&str) -> Finished, sandbox: &Sandbox, name: 
     }
 }
 
-/// Tables are equal up to the rounding of another CPU.
+/// Asserts that two tables are equal, up to floating-point differences between CPUs.
 fn assert_close(now: &str, then: &str) {
     let is_close = |(now, then): (&str, &str)| match (now.parse::<f64>(), then.parse::<f64>()) {
         (Ok(now), Ok(then)) => (now - then).abs() <= 1e-5 * then.abs().max(1.0),
@@ -92,7 +93,8 @@ fn assert_close(now: &str, then: &str) {
     );
 }
 
-/// The study has so many trials, none failed or unfinished, and has kept the epochs of `expected/NAME`.
+/// Asserts that the study has `trials` trials, none failed or unfinished, and still has the epochs
+/// of `expected/NAME`.
 fn assert_continued(sandbox: &Sandbox, name: &str, at: &str, trials: usize) {
     succeed(sandbox, &format!("export {at} --format json --out tables"));
     let rows = |path: &str| json(&sandbox.read(path)).as_array().unwrap().clone();

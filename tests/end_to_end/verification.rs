@@ -1,4 +1,4 @@
-//! `wallaby verify`: says that bits differ only if they do, and has the run to itself meanwhile.
+//! `wallaby verify`: reports a mismatch only if the bits differ, and locks the run while it works.
 
 use crate::sandbox::Sandbox;
 use std::fs;
@@ -10,7 +10,7 @@ use wallaby_actors::history::entries_of;
 use wallaby_journal::journal_of;
 use wallaby_journal::{Journal, read_journal};
 
-/// Journals again what `change` makes of the records of a run.
+/// Rewrites a run's journal, applying `change` to each record.
 fn rewrite(sandbox: &Sandbox, run: &str, change: impl Fn(&mut Record)) {
     let path = sandbox.path(run).join("journal.redb");
     let (records, _) = read_journal(&path).unwrap();

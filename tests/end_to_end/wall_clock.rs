@@ -1,5 +1,5 @@
-//! The wall-clock budget: it ends a study with what it has, and not one that has time left.
-//! Generous to a busy machine: that interruptions do not count is proven in core, without a clock.
+//! The wall-clock budget ends a study with its results so far, and never ends one early. Limits are
+//! generous for loaded machines; core tests, without a clock, that interruptions do not count.
 
 use crate::run_record::RunRecord;
 use crate::sandbox::Sandbox;
@@ -10,7 +10,7 @@ use wallaby::wallaby_core::study::Phase;
 #[test]
 fn a_spent_wall_clock_ends_the_study_with_a_result() {
     let sandbox = Sandbox::new();
-    // A trial's first epoch takes a third of a second at least, the study half a minute.
+    // A trial's first epoch takes at least a third of a second, and the study half a minute.
     let set = ["--set", "budget.wall_clock=4s", "--set", "budget.trials=64", "--json"];
     let since = Instant::now();
     let run = sandbox.study("spent", &set).faults("delay:60").finish().expect(0);

@@ -1,10 +1,10 @@
-//! Wrong study files, wrong data, devices that are not there: named with their place, before any
-//! run folder is made.
+//! Invalid study files, invalid data and unavailable devices are reported with their location,
+//! before any run folder is created.
 
 use crate::process::Finished;
 use crate::sandbox::Sandbox;
 
-/// The study on other data; nothing may be left behind.
+/// Asserts that `run` and `check` reject this data, and create no run folder.
 #[track_caller]
 fn refused_data(csv: impl AsRef<[u8]>, arguments: &[&str]) -> Finished {
     let sandbox = Sandbox::new();
@@ -15,7 +15,7 @@ fn refused_data(csv: impl AsRef<[u8]>, arguments: &[&str]) -> Finished {
     refused
 }
 
-/// Another study file; nothing may be left behind.
+/// Asserts that `run` and `check` reject this study file, and create no run folder.
 #[track_caller]
 fn refused_study(name: &str, text: impl AsRef<[u8]>) -> Finished {
     let sandbox = Sandbox::new();

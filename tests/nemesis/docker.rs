@@ -1,4 +1,4 @@
-//! The Docker engine and Compose as commands. Whatever they refuse ends the test with their words.
+//! Wrappers for the Docker and Compose commands. A failing command panics with its error output.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -12,7 +12,7 @@ pub(crate) fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Where reports are left: what the variable says, or beside the build.
+/// The folder for reports: `WALLABY_NEMESIS_REPORTS`, or one in the target folder.
 pub(crate) fn reports() -> PathBuf {
     let chosen = std::env::var_os("WALLABY_NEMESIS_REPORTS").map(PathBuf::from);
     let folder = chosen.unwrap_or_else(|| Path::new(env!("CARGO_TARGET_TMPDIR")).join("nemesis"));
@@ -20,15 +20,15 @@ pub(crate) fn reports() -> PathBuf {
     folder
 }
 
-/// Why no nemesis can work here, if none can: faults of the network need an engine on this very
-/// machine, and the rights to reach into its containers.
+/// Why the nemesis tests cannot run here, if they cannot. Network faults need a local Docker
+/// engine, and root to enter its containers' namespaces.
 pub(crate) fn missing() -> Option<String> {
     static MISSING: OnceLock<Option<String>> = OnceLock::new();
     let missing = MISSING.get_or_init(|| {
         if output("docker", &["version", "--format", "{{.Server.Version}}"]).is_none() {
             return Some("no Docker engine answers".to_owned());
         }
-        // Of an engine elsewhere, processes and networks are out of reach.
+        // The processes and networks of a remote engine are out of reach.
         let (engine, host) = (output("docker", &["info", "--format", "{{.Name}}"]), uname());
         if engine != host {
             return Some(format!("the Docker engine is on {engine:?}, this is {host:?}"));
@@ -54,11 +54,11 @@ fn uname() -> Option<String> {
     output("uname", &["-n"])
 }
 
-/// Says loudly that nothing was tested, and why; true if something can be.
+/// Whether the nemesis tests can run. If not, prints a skip notice with the reason.
 pub(crate) fn present() -> bool {
     let Some(why) = missing() else { return true };
     let said = format!("SKIPPED: faults in containers, as {why}\n");
-    // Past the capture of the test runner, which hides what passing tests print.
+    // Bypass the test's output capture, so that the skip is visible.
     let _ = std::io::Write::write_all(&mut std::io::stderr(), said.as_bytes());
     assert!(std::env::var_os("WALLABY_NEMESIS_REQUIRED").is_none(), "{why}");
     false
@@ -75,7 +75,7 @@ pub(crate) fn compose_program() -> Option<&'static [&'static str]> {
     })
 }
 
-/// Makes the image of the binary under test, once; its size in bytes.
+/// Builds the image of the binary under test, once. Returns its size in bytes.
 pub(crate) fn image(secret: &Path) -> u64 {
     static SIZE: OnceLock<u64> = OnceLock::new();
     *SIZE.get_or_init(|| {
@@ -94,7 +94,7 @@ pub(crate) fn docker<S: AsRef<std::ffi::OsStr>>(arguments: &[S]) -> Command {
     command
 }
 
-/// Runs a command to its end; what it wrote, without the last line break.
+/// Runs a command, asserts success, and returns its trimmed standard output.
 #[track_caller]
 pub(crate) fn run(command: &mut Command) -> String {
     let done = finish(command);
@@ -102,7 +102,7 @@ pub(crate) fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&done.stdout).trim_end().to_owned()
 }
 
-/// Runs a command to its end, however it ends: what is undone may be gone already.
+/// Runs a command and returns whether it succeeded. For cleanup, whose target may already be gone.
 pub(crate) fn try_run(command: &mut Command) -> bool {
     finish(command).status.success()
 }

@@ -1,5 +1,5 @@
-//! One run: a cluster comes up, a study is handed in, faults happen, the study ends, everything
-//! is checked, and what was seen becomes a report.
+//! One nemesis run: starts a cluster, submits a study, injects faults, waits for the end, checks
+//! all invariants, and writes a report.
 
 use crate::fault::{Fault, strike};
 use crate::measure::{Happened, commits, duration, minorities, standstill};
@@ -17,29 +17,29 @@ use wallaby_actors::cluster::api_types::{NodeInfo, NodeState};
 /// The study's name.
 pub(crate) const NAME: &str = "digits";
 
-/// What a unit takes besides the time that is added to it, in milliseconds.
+/// A unit's duration without the injected delay, in milliseconds.
 const OVERHEAD_MS: u64 = 20;
 
-/// How long a cluster may take from the start of its containers to the first unit.
+/// The maximum time from starting the containers to the first committed unit.
 const FIRST_UNIT: Duration = Duration::from_secs(30);
 
-/// When to stop waiting for the nodes, and then for the first unit.
+/// The timeout for the nodes to join, and then for the first unit.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// How long a study may take over the undisturbed one.
+/// How much longer a study may take than without faults.
 const EXTRA: Duration = Duration::from_secs(180);
 
-/// How long no unit may count when no fault is left.
+/// The longest permitted time without a commit while no fault is active.
 const STANDSTILL: Duration = Duration::from_secs(5);
 
-/// What a run came to.
+/// The result of a nemesis run.
 pub(crate) struct Outcome {
     pub(crate) plan: Plan,
     pub(crate) seen: Seen,
     pub(crate) happened: Vec<Happened>,
     /// From the containers' start to the first committed unit, in milliseconds.
     pub(crate) first_unit: u64,
-    /// What the checker found.
+    /// The checker's summary, or the violations.
     pub(crate) verdict: Result<Checked, Vec<String>>,
     pub(crate) image_bytes: u64,
 }
@@ -61,7 +61,7 @@ fn on(stand: &Arc<Stand>, plan: &Plan) -> Outcome {
     let settings = plan.settings();
     let submit: Vec<&str> =
         ["submit", STUDY].into_iter().chain(settings.iter().map(|s| &**s)).collect();
-    // Who comes after the study holds none of its data, and has little to do.
+    // Wait for all nodes: one that joins after the submission holds no data and gets little work.
     let nodes = (VOTERS + plan.trainers) as usize;
     let whole = await_that(DEADLINE, || alive(stand) == nodes);
     assert!(whole, "no cluster of {nodes} within {DEADLINE:?}:\n{}", stand.logs());
@@ -82,14 +82,14 @@ fn on(stand: &Arc<Stand>, plan: &Plan) -> Outcome {
         }
     });
     let ended = await_that(plan.study + EXTRA, || watch.seen().ended());
-    // Everybody is back before anything is compared.
+    // Wait for all nodes to recover before comparing anything.
     let whole = await_whole(stand, &watch);
     let seen = watch.end();
     let mut happened = happened.into_inner().unwrap();
     happened.sort_by_key(|it: &Happened| it.began);
     let first_unit = commits(&seen).next().map_or(0, |(at, _)| at.0.saturating_sub(stand.began));
     let mut wrong = missed.into_inner().unwrap();
-    // At random, some faults meet nodes that another one has hit already.
+    // In a random plan, some faults target nodes that another fault has already taken down.
     if plan.is_random && wrong.len() * 5 <= plan.steps.len() {
         wrong.iter().for_each(|it| println!("{}: did not happen: {it}", plan.name));
         wrong.clear();
@@ -121,7 +121,8 @@ fn on(stand: &Arc<Stand>, plan: &Plan) -> Outcome {
     Outcome { plan: plan.clone(), seen, happened, first_unit, verdict, image_bytes }
 }
 
-/// What was recorded while no majority was there; and, where a plan is about that, that it was so.
+/// Reports records committed without a quorum. For the `minority` plan, also checks that quorum was
+/// really lost.
 fn committed_in_a_minority(seen: &Seen, happened: &[Happened], plan: &Plan) -> Vec<String> {
     let stretches = minorities(happened);
     let mut wrong = Vec::new();
@@ -142,7 +143,7 @@ fn committed_in_a_minority(seen: &Seen, happened: &[Happened], plan: &Plan) -> V
     wrong
 }
 
-/// How many nodes are there in the eyes of the first.
+/// The number of nodes that the first node sees as alive.
 fn alive(stand: &Stand) -> usize {
     let asked = stand.command(&["exec", "-T", "node", "wallaby", "nodes", "--json"]).output();
     let told = asked.map(|done| done.stdout).unwrap_or_default();
@@ -150,7 +151,8 @@ fn alive(stand: &Stand) -> usize {
     nodes.iter().filter(|node| node.state == NodeState::Alive).count()
 }
 
-/// A fault, from its time until everybody whom it hit is back. An error if it did not happen.
+/// Injects one fault at its scheduled time, heals it, and waits for the affected nodes. Fails if it
+/// could not be injected.
 fn happen(
     stand: &Stand,
     watch: &Watch,
@@ -185,7 +187,7 @@ fn happen(
     if done { Ok(()) } else { Err("not all of it could be done") }
 }
 
-/// Whether the processes of all of these nodes are others than before.
+/// Whether all these nodes have been restarted as new processes.
 fn runs_anew(stand: &Stand, before: &[Container], nodes: &[String]) -> bool {
     let pid = |all: &[Container], node: &String| {
         all.iter().filter(|it| it.node == *node).map(|it| it.pid).max().unwrap_or_default()
@@ -194,7 +196,7 @@ fn runs_anew(stand: &Stand, before: &[Container], nodes: &[String]) -> bool {
     nodes.iter().all(|node| ![0, pid(before, node)].contains(&pid(&all, node)))
 }
 
-/// Whether all of these nodes have answered since, and nobody doubts them.
+/// Whether all these nodes have responded after `since`, and none has been suspected recently.
 fn is_back(watch: &Watch, nodes: &[String], since: u64) -> bool {
     let seen = watch.seen();
     let latest = || seen.answers.iter().rev().take_while(|(at, _)| *at > since);
@@ -209,7 +211,7 @@ fn is_back(watch: &Watch, nodes: &[String], since: u64) -> bool {
     nodes.iter().all(answered) && !doubted
 }
 
-/// Whether everybody is back.
+/// Waits up to a minute for all nodes to recover.
 fn await_whole(stand: &Stand, watch: &Watch) -> bool {
     let since = now();
     await_that(Duration::from_secs(60), || {
@@ -220,7 +222,7 @@ fn await_whole(stand: &Stand, watch: &Watch) -> bool {
     })
 }
 
-/// The time that the plan's study takes undisturbed on the same cluster, in milliseconds.
+/// The duration of the plan's study without faults on the same cluster, in milliseconds. Cached.
 pub(crate) fn undisturbed_time(study: Duration, trainers: u32) -> u64 {
     static KNOWN: Mutex<Vec<(Duration, u32, u64)>> = Mutex::new(Vec::new());
     let known = KNOWN.lock().unwrap().iter().find(|it| (it.0, it.1) == (study, trainers)).copied();
@@ -235,7 +237,7 @@ pub(crate) fn undisturbed_time(study: Duration, trainers: u32) -> u64 {
 }
 
 impl Outcome {
-    /// The promises were kept.
+    /// Asserts that no invariant was violated.
     #[track_caller]
     pub(crate) fn require(&self) {
         if let Err(wrong) = &self.verdict {

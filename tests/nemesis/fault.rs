@@ -1,4 +1,4 @@
-//! What can be done to a cluster of containers, and how it is undone.
+//! The faults that can be injected into a cluster of containers, and how each is healed.
 
 use crate::docker::{docker, run, try_run};
 use crate::stand::{Container, Stand, VOTERS, await_that};
@@ -8,60 +8,60 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Who is hit, decided when it happens.
+/// The node that a fault targets, resolved at injection time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// The voter that leads.
+    /// The current leader.
     Leader,
-    /// The first voter that does not lead.
+    /// The first voter other than the leader.
     Follower,
-    /// The last voter that does not lead.
+    /// The last voter other than the leader.
     OtherFollower,
-    /// The first node without a vote.
+    /// The first non-voter.
     Trainer,
-    /// The node of this name.
+    /// The node with this name.
     Named(&'static str),
 }
 
-/// A fault.
+/// A kind of fault, with its targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The process dies; the restart policy brings it back.
     Kill(&'static [Target]),
     /// Every process dies at once.
     KillAll,
-    /// The container dies and stays down for the fault's time.
+    /// The container is killed and stays down for the fault's duration.
     Down(Target),
-    /// The container stands still.
+    /// The container is frozen.
     Pause(Target),
-    /// The node is off the network.
+    /// The container is disconnected from the network.
     Disconnect(Target),
-    /// Two nodes hear nothing of each other.
+    /// Packets between two nodes are dropped in both directions.
     Cut(Target, Target),
-    /// The second hears nothing of the first.
+    /// Packets from the first node to the second are dropped.
     OneWay(Target, Target),
-    /// One packet in five that reaches the node is lost.
+    /// 20% of the node's incoming packets are dropped.
     Loss(Target),
-    /// The node sends 1 Mbit/s, with 100 ms of queue.
+    /// The node's outgoing bandwidth is limited to 1 Mbit/s, with a 100 ms queue.
     SlowLink(Target),
-    /// The node has 5 % of a core.
+    /// The node is limited to 5% of a core.
     Throttle(Target),
-    /// The disk of the node has no byte left.
+    /// The node's disk is filled completely.
     DiskFull(Target),
-    /// One node after the other is restarted.
+    /// The nodes are restarted one at a time.
     RollingRestart,
-    /// As many trainers as this, and then as that.
+    /// Scales to the first number of trainers, and then to the second.
     Scale(u32, u32),
-    /// The whole project is stopped and started.
+    /// The whole Compose project is stopped and started.
     RestartProject,
-    /// All containers are taken away and made anew; the volumes stay.
+    /// All containers are removed and recreated; the volumes are kept.
     RecreateProject,
-    /// The node comes back with an empty disk, under a new number.
+    /// The node is replaced by one with an empty disk and a new id.
     Wipe(Target),
 }
 
 impl Fault {
-    /// In words.
+    /// A description for reports.
     pub(crate) fn name(&self) -> String {
         let target = |target: &Target| match target {
             Target::Leader => "leader".to_owned(),
@@ -92,31 +92,30 @@ impl Fault {
         }
     }
 
-    /// Whether it is over at once: the restart policy brings back who was hit.
+    /// Whether the fault has no duration: the restart policy brings the victims back.
     pub(crate) fn is_instant(&self) -> bool {
         matches!(self, Fault::Kill(_) | Fault::KillAll)
     }
 
-    /// Whether those who are hit are there while it lasts, and can do no work.
+    /// Whether the victims keep their processes during the fault, but cannot work.
     pub(crate) fn holds_back(&self) -> bool {
         matches!(self, Fault::Pause(_) | Fault::Disconnect(_) | Fault::DiskFull(_))
     }
 }
 
-/// A fault that has happened and is to be undone.
+/// An injected fault that has not been healed yet.
 pub(crate) struct Active<'a> {
     stand: &'a Stand,
     fault: Fault,
-    /// Who is hit.
     pub(crate) hit: Vec<Container>,
-    /// Whether everything that was to be done could be done.
+    /// Whether every step of the injection succeeded.
     pub(crate) done: bool,
 }
 
-/// The node that leads, and those that vote.
+/// The names of the leader and of the voters.
 pub(crate) type Roles<'a> = (&'a str, &'a BTreeSet<String>);
 
-/// Does it to those whom it means. `None` if there is nobody whom it could hit at this moment.
+/// Injects a fault. Returns `None` if no node currently matches its target.
 pub(crate) fn strike<'a>(
     stand: &'a Stand,
     fault: Fault,
@@ -154,7 +153,7 @@ fn hit(fault: Fault, all: &[Container], roles: Roles<'_>) -> Option<Vec<Containe
 }
 
 fn find(target: &Target, all: &[Container], (leader, voters): Roles<'_>) -> Option<Container> {
-    // Who is off the network has been hit already.
+    // Skip disconnected nodes: another fault has already hit them.
     let runs: Vec<&Container> =
         all.iter().filter(|it| it.pid != 0 && it.address.is_some()).collect();
     let voting = || runs.iter().filter(|it| voters.contains(&it.node));
@@ -169,7 +168,7 @@ fn find(target: &Target, all: &[Container], (leader, voters): Roles<'_>) -> Opti
 }
 
 impl Active<'_> {
-    /// Whether all of it could be done.
+    /// Injects the fault. Returns whether every step succeeded.
     fn begin(&self, leader: &str, lasts: Duration) -> bool {
         match self.fault {
             Fault::Kill(_) | Fault::KillAll => kill(&self.hit),
@@ -198,7 +197,7 @@ impl Active<'_> {
             Fault::RollingRestart => self.roll(leader),
             Fault::Scale(up, down) => {
                 let scaled = self.scale(up);
-                // As long as the fault lasts there are many.
+                // Stay scaled up for the fault's duration.
                 await_that(lasts, || false);
                 scaled & self.scale(down)
             }
@@ -213,9 +212,9 @@ impl Active<'_> {
         }
     }
 
-    /// Undoes it. What has been undone by another fault meanwhile stays so.
+    /// Heals the fault. Ignores steps that another fault has already undone.
     pub(crate) fn heal(self) {
-        // A container that was restarted meanwhile has another process, and no rules.
+        // A container that was restarted meanwhile has a new process, and no firewall rules.
         let fresh = |it: &Container| self.stand.container(&it.node).unwrap_or_else(|| it.clone());
         let hit: Vec<Container> = self.hit.iter().map(fresh).collect();
         let _ = match self.fault {
@@ -249,7 +248,7 @@ impl Active<'_> {
         };
     }
 
-    /// Adds or removes the rule by which the second hears nothing of the first.
+    /// Adds or removes the rule that drops packets from victim `from` to victim `to`.
     fn between(&self, action: &str, from: usize, to: usize) -> bool {
         let (Some(from), Some(to)) = (self.hit.get(from), self.hit.get(to)) else { return false };
         let Some(address) = &from.address else { return false };
@@ -257,7 +256,7 @@ impl Active<'_> {
     }
 
     fn roll(&self, leader: &str) -> bool {
-        // The leader last, as somebody who knows would do it.
+        // Restart the leader last, as an operator would.
         let mut all = self.hit.clone();
         all.sort_by_key(|it| it.node == leader);
         each(&all, |it| {
@@ -267,7 +266,7 @@ impl Active<'_> {
         })
     }
 
-    /// Waits until a node takes part again.
+    /// Waits until a node has rejoined the cluster.
     fn await_healthy(&self, node: &str) {
         let healthy = || {
             let Some(it) = self.stand.container(node).filter(|it| it.pid != 0) else {
@@ -284,7 +283,7 @@ impl Active<'_> {
         self.compose(&["up", "-d", "--no-recreate", "--scale", &scale])
     }
 
-    /// What fills the small disk.
+    /// The path of the file that fills the small disk.
     fn filler(&self) -> PathBuf {
         self.stand.small_disk().join("filler")
     }
@@ -293,7 +292,7 @@ impl Active<'_> {
         try_run(&mut self.stand.command(arguments))
     }
 
-    /// Takes a node and its folder away and brings it back without either.
+    /// Removes a node's container and data folder, and starts a replacement.
     fn wipe(&self, it: &Container) {
         let nodes = self.stand.containers().len() as u32;
         run(&mut docker(&["rm", "-f", &it.id]));
@@ -303,19 +302,19 @@ impl Active<'_> {
     }
 }
 
-/// Does it to all of them; whether it could be done to each.
+/// Applies `act` to every container, without short-circuiting. Returns whether all succeeded.
 fn each(all: &[Container], act: impl Fn(&Container) -> bool) -> bool {
     all.iter().map(act).fold(true, |all, one| all & one)
 }
 
-/// Without the engine's knowledge, so that the restart policy acts.
+/// Kills the processes behind Docker's back, so that the restart policy applies.
 fn kill(all: &[Container]) -> bool {
     let pids: Vec<String> =
         all.iter().filter(|it| it.pid != 0).map(|it| it.pid.to_string()).collect();
     try_run(Command::new("kill").arg("-9").args(pids))
 }
 
-/// Runs a command in the container's network.
+/// Runs a command in the container's network namespace.
 fn inside(it: &Container, command: &str) -> bool {
     let pid = it.pid.to_string();
     let mut enter = Command::new("nsenter");
@@ -328,7 +327,7 @@ fn lose(it: &Container, action: &str) -> bool {
     inside(it, &format!("iptables -w {action} INPUT {odds} -j DROP"))
 }
 
-/// The interface to the other nodes; it is another one after a reconnection.
+/// The container's network interface, which changes after a reconnection.
 fn device(it: &Container) -> String {
     let pid = it.pid.to_string();
     let mut list = Command::new("nsenter");
@@ -338,7 +337,7 @@ fn device(it: &Container) -> String {
     listed.split_whitespace().nth(1).unwrap_or("eth0").to_owned()
 }
 
-/// Writes until the disk takes no more. Only on a small volume of its own.
+/// Writes until the disk is full. Use only on the dedicated small volume.
 fn fill(filler: &Path) -> bool {
     let Ok(mut file) = std::fs::File::create(filler) else { return false };
     let block = vec![0_u8; 1 << 16];

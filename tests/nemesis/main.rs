@@ -1,17 +1,17 @@
-//! The nemesis: tries to break a cluster of real containers, one fault at a time, two at a time,
-//! and by seeded random schedules. Every run ends with the checker of the cluster tests: no unit
-//! lost or committed twice, one leader a term, journals that agree, the weights and the best trial
-//! of one undisturbed process.
+//! The nemesis: Jepsen-style fault injection into a cluster of real containers, with single faults,
+//! pairs of faults, and seeded random schedules. Every run ends with the cluster tests' checker: no
+//! unit is lost or committed twice, each term has one leader, the journals agree, and the weights
+//! and best trial equal those of a fault-free single process.
 //!
 //! ```sh
 //! cargo test --release --test nemesis                          # one kill
 //! cargo test --release --test nemesis -- --ignored --nocapture # everything, about an hour
 //! ```
-//! Needs a Docker engine on this machine and root, which reaches into the containers' networks;
-//! says loudly when it has neither, and fails then if `WALLABY_NEMESIS_REQUIRED` is set. Each run
-//! leaves a page with its timeline and its figures in `target/tmp/nemesis` or in
-//! `WALLABY_NEMESIS_REPORTS`. `WALLABY_NEMESIS_SEED` and `WALLABY_NEMESIS_ONLY` choose a random
-//! schedule and runs by their names, `WALLABY_NEMESIS_SOAK` the seconds of the soak.
+//! Needs a local Docker engine, and root to enter the containers' network namespaces. Without them
+//! it prints a skip notice, or fails if `WALLABY_NEMESIS_REQUIRED` is set. Each run writes a page
+//! with its timeline and measurements to `target/tmp/nemesis` or `WALLABY_NEMESIS_REPORTS`.
+//! `WALLABY_NEMESIS_SEED` seeds the random schedules, `WALLABY_NEMESIS_ONLY` selects runs by name,
+//! and `WALLABY_NEMESIS_SOAK` sets the soak test's duration in seconds.
 
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
@@ -38,10 +38,10 @@ use plan::Plan;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// One cluster at a time: the others would disturb it.
+/// Serialises the tests, because concurrent clusters would disturb each other.
 static ALONE: Mutex<()> = Mutex::new(());
 
-/// Runs all of these that are asked for, and requires every promise of each.
+/// Runs the selected plans, and asserts that none violates an invariant.
 fn nemesis(title: &str, plans: &[Plan]) {
     if !docker::present() {
         return;
@@ -66,7 +66,8 @@ fn nemesis(title: &str, plans: &[Plan]) {
     assert!(broken.is_empty(), "{}\nsee {}", broken.join("\n"), docker::reports().display());
 }
 
-/// Whether a run is asked for. A name that no run has is no way to ask for none.
+/// Whether `WALLABY_NEMESIS_ONLY` selects this run. Panics on an unknown name, which would
+/// otherwise select nothing.
 fn is_asked(name: &str) -> bool {
     let only = std::env::var("WALLABY_NEMESIS_ONLY").unwrap_or_default();
     let all: Vec<Plan> = plan::singles().into_iter().chain(plan::pairs()).collect();

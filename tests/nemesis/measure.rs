@@ -1,4 +1,4 @@
-//! Figures from what was seen: how soon a fault was noticed, when work went on, what it cost.
+//! Measurements from the observations: time to detect a fault, time to recover, and goodput.
 
 use crate::fault::Fault;
 use crate::watch::Seen;
@@ -8,7 +8,7 @@ use wallaby::wallaby_core::record::{Commit, Record};
 use wallaby::wallaby_core::unit::Unit;
 use wallaby_actors::cluster::api_types::NodeState;
 
-/// A fault that happened.
+/// An injected fault and its timing.
 #[derive(Debug, Clone)]
 pub(crate) struct Happened {
     pub(crate) fault: Fault,
@@ -16,28 +16,29 @@ pub(crate) struct Happened {
     pub(crate) nodes: Vec<String>,
     /// Whether the leader was among them.
     pub(crate) led: bool,
-    /// Whether all of them voted.
+    /// Whether all of them were voters.
     pub(crate) votes: bool,
-    /// Since when, in milliseconds since the epoch.
+    /// When it was injected, in milliseconds since the Unix epoch.
     pub(crate) began: u64,
-    /// When it began to be undone, or the processes of those who were hit ran again.
+    /// When healing started, or the victims' processes were running again.
     pub(crate) undone: u64,
-    /// When all of them took part again.
+    /// When all victims had rejoined the cluster.
     pub(crate) healed: u64,
 }
 
-/// What a fault came to; times in milliseconds after it.
+/// The impact of a fault. Times are in milliseconds after its injection.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Cost {
-    /// When another node took notice: suspected the node, elected another leader, lost a unit.
+    /// When another node first reacted: it suspected the victim, elected a new leader, or recorded
+    /// a lost unit.
     pub(crate) detected: Option<u64>,
-    /// When the last unit that was under way on the nodes that were hit ran again, or counted.
+    /// When the last of the victims' in-flight units was restarted or committed.
     pub(crate) running: Option<u64>,
-    /// Units that were begun again.
+    /// The number of units that were computed again.
     pub(crate) redone: usize,
 }
 
-/// All commits, in order, with the moment at which they counted.
+/// All commits in order, with their timestamps.
 pub(crate) fn commits(seen: &Seen) -> impl Iterator<Item = (Moment, &Commit)> {
     seen.entries.iter().filter_map(|entry| match &entry.record {
         Record::UnitCommitted(commit) => Some((entry.at, commit)),
@@ -45,7 +46,7 @@ pub(crate) fn commits(seen: &Seen) -> impl Iterator<Item = (Moment, &Commit)> {
     })
 }
 
-/// The moments of the first and of the last record of the study's work.
+/// The start of the first unit and the time of the last commit.
 pub(crate) fn span(seen: &Seen) -> Option<(u64, u64)> {
     let first = commits(seen).map(|(_, commit)| commit.started.0).min()?;
     Some((first, commits(seen).map(|(at, _)| at.0).max()?))
@@ -56,10 +57,10 @@ pub(crate) fn duration(seen: &Seen) -> u64 {
     span(seen).map_or(0, |(first, last)| last - first)
 }
 
-/// What a fault came to.
+/// Measures the impact of a fault.
 pub(crate) fn cost(seen: &Seen, happened: &Happened) -> Cost {
     let began = happened.began;
-    // What is noticed long after it was over has another reason.
+    // Events long after the fault was healed have another cause.
     let over = happened.healed.max(began) + 5_000;
     let within = |at: u64| (began..over).contains(&at);
     let hit = |name: &str| happened.nodes.iter().any(|node| node == name);
@@ -78,7 +79,7 @@ pub(crate) fn cost(seen: &Seen, happened: &Happened) -> Cost {
         seen.names.get(&slot.node.0).is_some_and(|name| hit(name))
     });
     let times = [suspected.map(|(at, ..)| *at), elected, lost];
-    // What is noticed only when it is over was not noticed.
+    // A detection after the fault was healed does not count.
     let lasted = if happened.fault.is_instant() { over } else { happened.undone };
     let detected = times.into_iter().flatten().min().filter(|at| *at <= lasted);
     let detected = detected.map(|at| at.saturating_sub(began));
@@ -90,7 +91,7 @@ pub(crate) fn cost(seen: &Seen, happened: &Happened) -> Cost {
     }
     let under_way: BTreeSet<Unit> =
         before.iter().filter(|((node, _), _)| hit(node)).map(|(_, (_, unit))| *unit).collect();
-    // Begun again, or else counted at last.
+    // The time of the restart, or of the commit if the unit was not restarted.
     let again = commits(seen)
         .filter(|(at, commit)| at.0 > began && under_way.contains(&commit.unit))
         .map(|(at, commit)| commit.started.0.checked_sub(began).unwrap_or(at.0 - began))
@@ -98,8 +99,8 @@ pub(crate) fn cost(seen: &Seen, happened: &Happened) -> Cost {
     Cost { detected, running: again, redone: redone(seen, began, over) }
 }
 
-/// Units that were seen under way around this time, or had counted, and were computed once more in
-/// it. One that a new leader took over while it ran was not.
+/// Counts the units that were recomputed between `from` and `to` after an earlier attempt or
+/// commit. A running unit that a new leader adopted does not count.
 fn redone(seen: &Seen, from: u64, to: u64) -> usize {
     let mut tries: BTreeMap<Unit, Vec<u64>> = BTreeMap::new();
     for (_, running) in &seen.running {
@@ -118,37 +119,37 @@ fn redone(seen: &Seen, from: u64, to: u64) -> usize {
     repeated.len()
 }
 
-/// How much later than it was ordered a unit may begin, in milliseconds.
+/// The maximum delay between a unit's assignment and its start, in milliseconds.
 const TAKEN_OVER_MS: u64 = 250;
 
-/// What the slots did from the first unit to the end of the last fault, or of the work if there was
-/// none; in milliseconds of one slot.
+/// Slot utilisation from the first unit to the end of the last fault, or to the end of the study if
+/// there was none. In slot-milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Goodput {
-    /// What trainers computed for results that count at the end. Of a unit that took more than half
-    /// as long again as is usual, on a node that was slowed down, no more than that counts.
+    /// Compute time of results that were not rolled back. Each unit is capped at 1.5 times the
+    /// median duration, so that slowed nodes do not inflate it.
     pub(crate) useful: u64,
-    /// What the slots could have computed whose processes were there and not held back. What a node
-    /// needs to take part, to be noticed, to fetch what it lacks, counts against the cluster.
+    /// The available time of slots whose process was running and not blocked. Time that a node
+    /// spends joining, being discovered or fetching data counts against the cluster.
     pub(crate) capacity: u64,
 }
 
 impl Goodput {
-    /// The first over the second.
+    /// Useful time divided by capacity.
     pub(crate) fn share(self) -> f64 {
         self.useful as f64 / self.capacity.max(1) as f64
     }
 }
 
-/// Measures it from the first unit on.
+/// Measures goodput from the first unit on.
 pub(crate) fn goodput(seen: &Seen, happened: &[Happened]) -> Goodput {
     let (first, end) = span(seen).unwrap_or_default();
     let last = happened.iter().map(|it| it.healed).max().unwrap_or(end).min(end);
     within(seen, happened, first, last)
 }
 
-/// What the slots lost from the beginning of each fault to that of the next one, in milliseconds of
-/// one slot; what was computed twice, or for nothing, is lost. In the order of the faults.
+/// The slot-milliseconds lost from the start of each fault to the start of the next, in order.
+/// Repeated and discarded work counts as lost.
 pub(crate) fn lost(seen: &Seen, happened: &[Happened]) -> Vec<i64> {
     let end = span(seen).map_or(0, |(_, end)| end);
     let last = happened.iter().map(|it| it.healed).max().unwrap_or(end).min(end);
@@ -160,9 +161,9 @@ pub(crate) fn lost(seen: &Seen, happened: &[Happened]) -> Vec<i64> {
     lost.collect()
 }
 
-/// Measures it between two moments.
+/// Measures goodput between two times.
 fn within(seen: &Seen, happened: &[Happened], from: u64, to: u64) -> Goodput {
-    // One that was rolled back is committed again.
+    // A rolled-back unit is committed again; the map keeps only its last commit.
     let units: BTreeMap<Unit, (u64, u64)> =
         commits(seen).map(|(at, commit)| (commit.unit, (at.0, commit.output.millis))).collect();
     let mut times: Vec<u64> = units.values().map(|(_, time)| *time).collect();
@@ -178,7 +179,7 @@ fn within(seen: &Seen, happened: &[Happened], from: u64, to: u64) -> Goodput {
     Goodput { useful: useful.sum(), capacity: seen.slots.iter().map(there).sum() }
 }
 
-/// How long a node's process was there and not held back, in milliseconds.
+/// How long a node's process was running and not blocked, in milliseconds.
 fn time_there(seen: &Seen, happened: &[Happened], name: &str, first: u64, last: u64) -> u64 {
     let there: BTreeSet<u64> =
         seen.memory.iter().filter(|(_, node, ..)| node == name).map(|(at, ..)| *at).collect();
@@ -187,7 +188,7 @@ fn time_there(seen: &Seen, happened: &[Happened], name: &str, first: u64, last: 
         .filter(|it| it.fault.holds_back() && it.nodes.iter().any(|node| node == name))
         .collect();
     let is_held = |at: u64| held.iter().any(|it| (it.began..it.undone).contains(&at));
-    // Half of the time to the next look counts for each of the two.
+    // Each interval between two samples is attributed half to each of them.
     let steps = seen.looks.windows(2).map(|pair| {
         let works =
             pair.iter().filter(|(at, _)| there.contains(at) && !is_held(*at)).count() as u64;
@@ -197,12 +198,12 @@ fn time_there(seen: &Seen, happened: &[Happened], name: &str, first: u64, last: 
     steps.sum()
 }
 
-/// The longest time in which no unit counted although no fault was left, in milliseconds.
+/// The longest time without a commit while no fault was active, in milliseconds.
 pub(crate) fn standstill(seen: &Seen, happened: &[Happened]) -> u64 {
     let times: Vec<u64> = commits(seen).map(|(at, _)| at.0).collect();
     let mut longest = 0;
     for pair in times.windows(2) {
-        // What is left of the gap between faults, which come in their order.
+        // Subtract the faults, which are sorted by start, from this gap.
         let mut calm = pair[0];
         for fault in happened.iter().filter(|it| it.healed > pair[0] && it.began < pair[1]) {
             longest = longest.max(fault.began.saturating_sub(calm));
@@ -213,8 +214,8 @@ pub(crate) fn standstill(seen: &Seen, happened: &[Happened]) -> u64 {
     longest
 }
 
-/// When two of the three voters were out of reach at once, so that nobody could commit anything, as
-/// stretches of time.
+/// The intervals in which two of the three voters were unreachable, so that nothing could be
+/// committed.
 pub(crate) fn minorities(happened: &[Happened]) -> Vec<(u64, u64)> {
     let away = |it: &&Happened| {
         matches!(it.fault, Fault::Disconnect(_) | Fault::Down(_) | Fault::Pause(_)) && it.votes
@@ -224,7 +225,7 @@ pub(crate) fn minorities(happened: &[Happened]) -> Vec<(u64, u64)> {
     for (at, one) in all.iter().enumerate() {
         for other in all.iter().skip(at + 1).filter(|other| other.nodes != one.nodes) {
             let (from, to) = (one.began.max(other.began), one.undone.min(other.undone));
-            // What was under way when the second one went may still come through.
+            // Entries in flight when the second voter failed may still be committed.
             if from + SETTLED_MS < to {
                 stretches.push((from + SETTLED_MS, to));
             }
@@ -233,5 +234,5 @@ pub(crate) fn minorities(happened: &[Happened]) -> Vec<(u64, u64)> {
     stretches
 }
 
-/// How long after a majority is gone nothing more may come of what it had begun, in milliseconds.
+/// How long after quorum is lost in-flight entries may still be committed, in milliseconds.
 const SETTLED_MS: u64 = 1_500;

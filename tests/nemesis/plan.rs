@@ -1,32 +1,32 @@
-//! Which faults come when: one, two at a time, or a seeded random schedule.
+//! Fault schedules: single faults, pairs, or a seeded random schedule.
 
 use crate::fault::{Fault, Target};
 use std::time::Duration;
 use wallaby::wallaby_core::seed::Seed;
 
-/// A fault at its time.
+/// A fault and its time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Step {
-    /// After the first unit is committed.
+    /// The delay after the first committed unit.
     pub(crate) at: Duration,
     pub(crate) fault: Fault,
-    /// How long it lasts, if it lasts.
+    /// The duration, unless the fault is instantaneous.
     pub(crate) lasts: Duration,
 }
 
-/// A run: its name, its faults, and about how long the study takes undisturbed.
+/// A nemesis run: its name, its faults, and the study's approximate duration without faults.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) name: String,
     pub(crate) steps: Vec<Step>,
-    /// Nodes without a vote.
+    /// The number of non-voters.
     pub(crate) trainers: u32,
     pub(crate) small_disk: bool,
     pub(crate) study: Duration,
     pub(crate) trials: u64,
-    /// Whether its faults were drawn: some may find nobody to hit.
+    /// Whether its faults are random, so that some may find no target.
     pub(crate) is_random: bool,
-    /// Whether a slow start or a pause after the last fault fails it, which needs an idle machine.
+    /// Whether a slow start or a stall fails the run. This needs an idle machine.
     pub(crate) is_timed: bool,
 }
 
@@ -34,27 +34,27 @@ const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// How long a study is that has time for one fault of ten seconds.
+/// The duration of a study with time for one ten-second fault.
 const STUDY: Duration = seconds(20);
 
-/// Twice as many as the slots of most clusters here, so that none is short of work.
+/// Twice the slots of most clusters here, so that no slot lacks work.
 const TRIALS: u64 = 8;
 
-/// About how long a unit takes: longer than it takes to see what runs.
+/// The approximate duration of a unit; longer than the polling interval.
 const UNIT_MS: u64 = 500;
 
 /// The units of a trial's epoch: eight partitions and the validation.
 const UNITS_OF_EPOCH: u64 = 9;
 
 impl Plan {
-    /// Nothing happens: what the others are compared with.
+    /// A plan without faults, as a baseline.
     pub(crate) fn undisturbed(study: Duration, trainers: u32) -> Self {
         let name = format!("undisturbed {} s on {} nodes", study.as_secs(), 3 + trainers);
         let (steps, small_disk, is_random) = (Vec::new(), false, false);
         Self { name, steps, trainers, small_disk, study, trials: TRIALS, is_random, is_timed: true }
     }
 
-    /// The time that all slots have together while the study runs, in milliseconds.
+    /// The total slot time during the study, in milliseconds.
     fn capacity(&self) -> u64 {
         self.study.as_millis() as u64 * u64::from(3 + self.trainers)
     }
@@ -63,12 +63,12 @@ impl Plan {
         (self.capacity() / (UNIT_MS * UNITS_OF_EPOCH * self.trials)).max(2)
     }
 
-    /// How long a unit is to take, in milliseconds, for the study to take as long as is wanted.
+    /// The unit duration, in milliseconds, that gives the study its planned duration.
     pub(crate) fn unit_ms(&self) -> u64 {
         self.capacity() / (self.trials * self.epochs() * UNITS_OF_EPOCH)
     }
 
-    /// What the study has other than its file says, as arguments.
+    /// The `--set` arguments that override the study file.
     pub(crate) fn settings(&self) -> Vec<String> {
         let settings =
             [format!("budget.trials={}", self.trials), format!("budget.epochs={}", self.epochs())];
@@ -93,7 +93,7 @@ impl Plan {
 
 use Target::{Follower, Leader, OtherFollower, Trainer};
 
-/// Every fault that there is, alone.
+/// One plan for each kind of fault.
 pub(crate) fn singles() -> Vec<Plan> {
     let one = |name, fault, lasts| Plan::of(name, &[(fault, lasts)], Duration::ZERO);
     vec![
@@ -114,7 +114,7 @@ pub(crate) fn singles() -> Vec<Plan> {
         one("rolling-restart", Fault::RollingRestart, 0),
         one("scale", Fault::Scale(4, 2), 8),
         one("restart-project", Fault::RestartProject, 0),
-        // With two of them there are partitions that only they hold.
+        // With two trainers, some partitions are held only by them.
         Plan { trainers: 2, ..one("recreate-project", Fault::RecreateProject, 0) },
         one("wipe", Fault::Wipe(Follower), 0),
     ]
@@ -141,7 +141,7 @@ pub(crate) fn pairs() -> Vec<Plan> {
     ]
 }
 
-/// Faults drawn from a seed, one every `every` for as long as `length`.
+/// A seeded random schedule, with one fault every `every` for `length`.
 pub(crate) fn random(seed: u64, length: Duration, every: Duration) -> Plan {
     let root = Seed::of_study(seed).child("nemesis");
     let count = (length.as_secs_f64() / every.as_secs_f64()) as u32;

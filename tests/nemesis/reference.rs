@@ -1,4 +1,5 @@
-//! What an undisturbed run in one process comes to: the bits that every cluster must give.
+//! The baseline: the result of a fault-free single-process run, which every cluster must reproduce
+//! bit for bit.
 
 use crate::docker::{repository, run};
 use std::collections::BTreeMap;
@@ -10,10 +11,10 @@ use wallaby::wallaby_core::study::Study;
 use wallaby_actors::history::entries_of;
 use wallaby_journal::read_journal;
 
-/// The study of every run.
+/// The study file of every run.
 pub(crate) const STUDY: &str = "examples/digits.toml";
 
-/// The study with these settings at its end; each is run once.
+/// The final state of the study with these settings. Cached per setting.
 pub(crate) fn undisturbed(settings: &[String]) -> Arc<Study> {
     static KNOWN: Mutex<BTreeMap<String, Arc<Study>>> = Mutex::new(BTreeMap::new());
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);

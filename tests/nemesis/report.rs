@@ -1,4 +1,4 @@
-//! What a run came to as text: a table of faults and what they cost, and the whole as JSON.
+//! Reports of a run: a Markdown table of the faults and their cost, and all measurements as JSON.
 
 use crate::docker::reports;
 use crate::drive::Outcome;
@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Leaves the run's page and its figures where reports are kept.
+/// Writes the run's timeline page and JSON to the reports folder.
 pub(crate) fn write(outcome: &Outcome, page: &str) {
     let folder = reports();
     let name = &outcome.plan.name;
@@ -16,12 +16,12 @@ pub(crate) fn write(outcome: &Outcome, page: &str) {
     std::fs::write(folder.join(format!("{name}.json")), figures).unwrap();
 }
 
-/// Leaves what the nodes said of a run that went wrong.
+/// Writes the nodes' logs of a failed run.
 pub(crate) fn write_logs(name: &str, logs: &str) {
     std::fs::write(reports().join(format!("{name}.log")), logs).unwrap();
 }
 
-/// The faults of runs as one table, with the time over the undisturbed run.
+/// One table of all runs' faults, with the extra time over the baseline.
 pub(crate) fn table(outcomes: &[(Outcome, u64)]) -> String {
     let mut text =
         "| Run | Fault | Detected after | Running again after | Units redone | Extra time \
@@ -46,7 +46,7 @@ pub(crate) fn table(outcomes: &[(Outcome, u64)]) -> String {
     text
 }
 
-/// A fault and whom it hit.
+/// Describes a fault, its victims and its duration.
 pub(crate) fn words(happened: &Happened) -> String {
     let hit = &happened.nodes;
     let lasted = happened.healed.saturating_sub(happened.began) as f64 / 1e3;
@@ -58,12 +58,12 @@ pub(crate) fn words(happened: &Happened) -> String {
     format!("{}{whom}, {lasted:.1} s", happened.fault.name())
 }
 
-/// A time that may not have come.
+/// Formats an optional duration.
 pub(crate) fn time(millis: Option<u64>) -> String {
     millis.map_or_else(|| "–".to_owned(), |millis| format!("{:.1} s", millis as f64 / 1e3))
 }
 
-/// Everything as JSON.
+/// All measurements as JSON.
 pub(crate) fn figures(outcome: &Outcome) -> Json {
     let lost = lost(&outcome.seen, &outcome.happened);
     let faults = outcome.happened.iter().zip(lost).map(|(happened, lost)| {
@@ -84,8 +84,8 @@ pub(crate) fn figures(outcome: &Outcome) -> Json {
         "wrong": wrong, "memory": memory(outcome)})
 }
 
-/// The memory of each process that lived for five minutes or more: in MiB over the second and the
-/// last quarter of its life.
+/// The mean memory, in MiB, of each process that lived at least five minutes, over the second and
+/// the last quarter of its lifetime.
 pub(crate) fn memory(outcome: &Outcome) -> Vec<Json> {
     let mut lives: BTreeMap<(&str, u32), Vec<(u64, u64)>> = BTreeMap::new();
     for (at, node, process, size) in &outcome.seen.memory {

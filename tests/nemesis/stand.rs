@@ -1,5 +1,5 @@
-//! A cluster of containers as `docker-compose.yml` describes it, with a project, a secret and
-//! volumes of its own. Nothing of it outlives the test.
+//! A cluster of containers from `docker-compose.yml`, with its own Compose project, secret and
+//! volumes. Nothing outlives the test.
 
 use crate::docker::{IMAGE, compose_program, docker, image, repository, run, try_run};
 use serde_json::Value as Json;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
 use wallaby_links::secret::Secret;
 
-/// How the names of all projects here begin; the number of a process follows.
+/// The prefix of all Compose project names, which is followed by the test's process id.
 const PROJECTS: &str = "wallaby-nemesis-";
 
 /// How many nodes vote.
@@ -23,37 +23,36 @@ pub(crate) const VOTERS: u32 = 3;
 /// The name of the file with the secret.
 const SECRET: &str = "cluster.secret";
 
-/// A container of the cluster at one moment.
+/// A snapshot of one container's state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Container {
-    /// The engine's name for it.
+    /// The Docker container id.
     pub(crate) id: String,
-    /// Its host's name.
     pub(crate) host: String,
-    /// The name of the node in it, `node1`; the last one if it does not run.
+    /// The name of its node, such as `node1`; the last known one if it is not running.
     pub(crate) node: String,
-    /// Its process on this machine; 0 if it does not run.
+    /// Its process id on the host; 0 if it is not running.
     pub(crate) pid: u32,
-    /// Its address; none if it does not run or is cut off.
+    /// Its IP address; `None` if it is not running or is disconnected.
     pub(crate) address: Option<String>,
 }
 
 impl Container {
-    /// Runs and can be reached.
+    /// The API address, if the container is running and connected.
     pub(crate) fn api(&self) -> Option<String> {
         let address = self.address.as_ref().filter(|_| self.pid != 0)?;
         Some(format!("{address}:7701"))
     }
 }
 
-/// What a cluster is started with.
+/// The options for starting a cluster.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Setting {
-    /// How much longer each unit takes, in milliseconds.
+    /// The delay injected into each unit, in milliseconds.
     pub(crate) delay_ms: u64,
-    /// Nodes beside the three that vote.
+    /// The number of nodes in addition to the three voters.
     pub(crate) trainers: u32,
-    /// The third node has a disk of this many megabytes.
+    /// If set, the third node's disk has this many megabytes.
     pub(crate) small_disk_mb: Option<u32>,
 }
 
@@ -61,9 +60,9 @@ pub(crate) struct Setting {
 pub(crate) struct Stand {
     project: String,
     folder: TempDir,
-    /// The nodes that containers had when they were last seen running, by the engine's names.
+    /// The node name last seen in each container, by container id.
     nodes: Mutex<BTreeMap<String, String>>,
-    /// When Compose began to start it, in milliseconds since the epoch.
+    /// When Compose was started, in milliseconds since the Unix epoch.
     pub(crate) began: u64,
     /// The size of its image in bytes.
     pub(crate) image_bytes: u64,
@@ -80,7 +79,7 @@ impl Stand {
         let folder = TempDir::with_prefix("wallaby-nemesis-").unwrap();
         let secret = folder.path().join(SECRET);
         Secret::generate().write_new(&secret).unwrap();
-        // For the containers' user; the folder keeps others out.
+        // Readable by the containers' user; the folder's permissions keep other users out.
         fs::set_permissions(&secret, fs::Permissions::from_mode(0o444)).unwrap();
         let image_bytes = image(&secret);
         let project = format!("{PROJECTS}{}-{count}", std::process::id());
@@ -95,8 +94,8 @@ impl Stand {
         stand
     }
 
-    /// Lets the small disk, which is in memory, outlive the node that has it: a container holds it
-    /// whose node waits for voters that never come.
+    /// Keeps the small tmpfs volume mounted while its node restarts, using a container whose node
+    /// waits forever for voters.
     fn hold_small_disk(&self) {
         let (secret, volume) = (self.secret(), self.volume("small"));
         let mounts = [format!("{}:/secret:ro", secret.display()), format!("{volume}:/held")];
@@ -112,7 +111,7 @@ impl Stand {
         ]));
     }
 
-    /// The small disk as this machine sees it, whatever becomes of the node that has it.
+    /// The small disk's path on the host, valid even while its node is down.
     pub(crate) fn small_disk(&self) -> PathBuf {
         let process = run(&mut docker(&["inspect", "-f", "{{.State.Pid}}", &self.holder()]));
         Path::new("/proc").join(process).join("root/held")
@@ -140,7 +139,7 @@ impl Stand {
         command
     }
 
-    /// Runs a Compose command; what it wrote.
+    /// Runs a Compose command and returns its output.
     #[track_caller]
     pub(crate) fn compose(&self, arguments: &[&str]) -> String {
         run(&mut self.command(arguments))
@@ -152,7 +151,7 @@ impl Stand {
         self.compose(&[&["exec", "-T", "node", "wallaby"], arguments].concat())
     }
 
-    /// All containers, those too that do not run, in the order of their nodes.
+    /// All containers, including stopped ones, sorted by node name.
     pub(crate) fn containers(&self) -> Vec<Container> {
         let filter = format!("label=com.docker.compose.project={}", self.project);
         let listed = run(&mut docker(&["ps", "-aq", "--no-trunc", "--filter", &filter]));
@@ -160,7 +159,7 @@ impl Stand {
         if ids.is_empty() {
             return Vec::new();
         }
-        // One may have been removed in between.
+        // A container may be removed between the two commands, so ignore the exit status.
         let told = docker(&[&["inspect"], ids.as_slice()].concat()).output().unwrap();
         let all: Vec<Json> = serde_json::from_slice(&told.stdout).unwrap_or_default();
         let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
@@ -172,7 +171,7 @@ impl Stand {
     /// The container of a node.
     pub(crate) fn container(&self, node: &str) -> Option<Container> {
         let mut all = self.containers();
-        // A node that is being replaced is there twice.
+        // A node that is being replaced has two containers; prefer the running one.
         all.sort_by_key(|container| container.pid == 0);
         all.into_iter().find(|container| container.node == node)
     }
@@ -187,7 +186,7 @@ impl Stand {
         format!("{}_{name}", self.project)
     }
 
-    /// Ends all nodes in order; their containers stay.
+    /// Stops all nodes gracefully, and keeps their containers.
     pub(crate) fn stop(&self) {
         let filter = format!("label=com.docker.compose.project={}", self.project);
         let listed = run(&mut docker(&["ps", "-q", "--filter", &filter]));
@@ -195,7 +194,7 @@ impl Stand {
         run(&mut docker(&[&["stop", "-t", "20"], ids.as_slice()].concat()));
     }
 
-    /// The folders of all nodes that there were, as this machine sees them, by the nodes' names.
+    /// The host paths of all nodes' data folders, past and present, by node name.
     pub(crate) fn data_folders(&self) -> BTreeMap<String, PathBuf> {
         let volume = self.volume("nodes");
         let root = run(&mut docker(&["volume", "inspect", "-f", "{{.Mountpoint}}", &volume]));
@@ -203,7 +202,7 @@ impl Stand {
         entries.filter_map(|entry| Some((node_of(&entry.path())?, entry.path()))).collect()
     }
 
-    /// The last lines that each node wrote: what a failure is explained by.
+    /// The last log lines of each node, for diagnosing failures.
     pub(crate) fn logs(&self) -> String {
         let said = self.command(&["logs", "--no-color", "--tail", "60"]).output().unwrap();
         String::from_utf8_lossy(&said.stdout).into_owned()
@@ -214,7 +213,7 @@ impl Drop for Stand {
     fn drop(&mut self) {
         let filter = format!("label=com.docker.compose.project={}", self.project);
         for container in run(&mut docker(&["ps", "-q", "--filter", &filter])).lines() {
-            // One that stands still cannot be stopped.
+            // A paused container cannot be stopped.
             try_run(&mut docker(&["unpause", container]));
         }
         try_run(&mut docker(&["rm", "-fv", &self.holder()]));
@@ -225,7 +224,7 @@ impl Drop for Stand {
     }
 }
 
-/// Removes the clusters of processes that are gone: one that was interrupted could not.
+/// Removes the clusters left behind by interrupted test processes.
 fn remove_what_others_left() {
     let format = "{{.Label \"com.docker.compose.project\"}} {{.Names}}";
     let listed = run(&mut docker(&["ps", "-a", "--format", format]));
@@ -240,12 +239,12 @@ fn remove_what_others_left() {
     }
     let listed = run(&mut docker(&["volume", "ls", "-q", "--filter", &format!("name={PROJECTS}")]));
     for volume in listed.lines() {
-        // One in use is refused.
+        // Docker rejects this for a volume in use.
         try_run(&mut docker(&["volume", "rm", volume]));
     }
 }
 
-/// What differs from the cluster that users start.
+/// The Compose overrides on top of the file that users run.
 fn overlay(setting: Setting) -> String {
     let mut text = "services:\n".to_owned();
     let delay = setting.delay_ms;
@@ -261,7 +260,7 @@ fn overlay(setting: Setting) -> String {
     text
 }
 
-/// The data folder of the process's node as this machine sees it: where the file is that it locks.
+/// The host path of a node process's data folder, found through its open lock file.
 pub(crate) fn data_folder(pid: u32) -> Option<PathBuf> {
     let process = Path::new("/proc").join(pid.to_string());
     let files = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
@@ -291,12 +290,12 @@ fn container(told: &Json, nodes: &mut BTreeMap<String, String>) -> Container {
     Container { id, host, node, pid, address }
 }
 
-/// Milliseconds since the epoch, the time of everything that is reported.
+/// Milliseconds since the Unix epoch, the clock of all reports.
 pub(crate) fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
-/// Waits until something holds; false if it does not within `limit`.
+/// Polls until the condition holds. Returns `false` if it does not within `limit`.
 pub(crate) fn await_that(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
     let until = Instant::now() + limit;
     loop {

@@ -1,5 +1,5 @@
-//! A run as a picture: nodes × time, with units, hops, faults and changes of leader. One page
-//! that needs no network.
+//! A run's timeline as a self-contained HTML page: nodes × time, with units, hops, faults and
+//! leader changes.
 
 use crate::drive::Outcome;
 use crate::measure::{commits, cost};
@@ -54,7 +54,7 @@ pub(crate) fn page(outcome: &Outcome) -> String {
     page + "</table></html>\n"
 }
 
-/// From when to when the picture goes, in milliseconds since the epoch.
+/// The time range of the chart, in milliseconds since the Unix epoch.
 fn bounds(outcome: &Outcome) -> (u64, u64) {
     let units = commits(&outcome.seen).map(|(at, it)| (it.started.0, at.0));
     let faults = outcome.happened.iter().map(|it| (it.began, it.healed));
@@ -108,7 +108,7 @@ fn picture(outcome: &Outcome) -> String {
     svg + "</svg>"
 }
 
-/// A row for each node that there was.
+/// Assigns a row to each node that ran a unit or was hit by a fault.
 fn rows(outcome: &Outcome) -> BTreeMap<String, usize> {
     let seen = &outcome.seen;
     let worked = commits(seen).map(|(_, it)| seen.label(it.slot.node.0));
@@ -163,7 +163,7 @@ fn units(svg: &mut String, outcome: &Outcome, scale: &Scale, y: impl Fn(&str) ->
     let _ = write!(svg, "<path class=hop d=\"{hops}\"/>");
 }
 
-/// Who led from when on, in the eyes of whom it was: the first that was heard of each term.
+/// Draws each term's leader, from the first observation of that term.
 fn leaders(
     svg: &mut String,
     outcome: &Outcome,

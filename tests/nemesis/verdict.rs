@@ -1,4 +1,4 @@
-//! What is left of a cluster of containers, for the checker that the cluster's tests have too.
+//! Collects a container cluster's final state for the checker shared with the cluster tests.
 
 use crate::reference::undisturbed;
 use crate::shared::checker::{Checked, Evidence, Expected, check, check_blobs};
@@ -12,17 +12,17 @@ use tempfile::TempDir;
 use wallaby::wallaby_core::ids::Digest;
 use wallaby_journal::{Record, read_journal};
 
-/// How long copies and removals may take that are due at the end. What nobody seems to need is kept
+/// The timeout for replication and garbage collection at the end. Unreferenced blobs are retained
 /// for a minute.
 const TIDYING: Duration = Duration::from_secs(90);
 
-/// How many blobs may still be left then.
+/// How many unreferenced blobs may remain after that.
 const GARBAGE_MAX: usize = 24;
 
-/// Checks a study that has ended on a cluster that is whole again.
+/// Checks an ended study on a fully recovered cluster.
 ///
 /// # Errors
-/// Every promise that was broken, a sentence each.
+/// One message for each violation.
 pub(crate) fn check_all(
     stand: &Stand,
     seen: &Seen,
@@ -45,18 +45,18 @@ pub(crate) fn check_all(
         terms: terms.into_iter().collect(),
         blobs: BTreeMap::new(),
     };
-    // What is not right then is told by the check.
+    // On timeout, the check below reports what is wrong.
     await_that(TIDYING, || {
         let there = stand.containers().into_iter().filter(|it| it.pid != 0);
         evidence.blobs = there.map(|it| (it.node.clone(), blobs(it.pid))).collect();
         check_blobs(&evidence, &expected).is_ok()
     });
-    // What was applied last is in the file only when the node has ended in order.
+    // The latest applied entries reach the file only when the node shuts down gracefully.
     stand.stop();
     evidence.journals = journals(stand);
     let found = evidence.journals.len();
     let checked = check(&evidence, &expected);
-    // A node that has voted before has one too.
+    // Former voters also have a journal.
     if found >= VOTERS as usize {
         return checked;
     }
@@ -65,7 +65,7 @@ pub(crate) fn check_all(
     Err(wrong)
 }
 
-/// The names in the blob store of the process's node.
+/// The digests in the blob store of the node with this process id.
 fn blobs(pid: u32) -> BTreeSet<Digest> {
     let names = |folder: &Path| {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -86,7 +86,7 @@ fn blobs(pid: u32) -> BTreeSet<Digest> {
 fn journals(stand: &Stand) -> BTreeMap<String, Vec<Record>> {
     let folder = TempDir::with_prefix("wallaby-journals-").unwrap();
     let read = stand.data_folders().into_iter().filter_map(|(node, data)| {
-        // Reading may write: what an unfinished commit has left is taken back.
+        // Read a copy: opening the journal may roll back an unfinished transaction.
         let path = folder.path().join(&node);
         fs::copy(data.join("journal.redb"), &path).ok()?;
         let (records, _) = read_journal(&path).unwrap_or_else(|e| panic!("{node}: {e}"));

@@ -1,5 +1,5 @@
-//! Watches a cluster from outside while things happen to it: who leads in the eyes of each node,
-//! whom each takes for dead, what runs, what is recorded, how much memory each process has.
+//! Observes a cluster from outside during faults: each node's view of the leader and of failed
+//! nodes, the running units, the records, and each process's memory.
 
 use crate::stand::{Container, Stand, now};
 use http::Method;
@@ -16,45 +16,45 @@ use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
-/// How long a node may take to answer. One that stands still never does.
+/// The request timeout. A frozen node never responds.
 const ANSWER: Duration = Duration::from_millis(400);
 
-/// How often the containers are looked up: addresses and processes change with restarts.
+/// How often the containers are inspected: restarts change their addresses and process ids.
 const LOOK_UP: Duration = Duration::from_millis(700);
 
-/// How often everything is asked.
+/// How often the nodes are polled.
 const ROUND: Duration = Duration::from_millis(150);
 
-/// What was seen, each with its time in milliseconds since the epoch.
+/// Everything observed. Times are in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Seen {
-    /// When which node answered.
+    /// Responses: time, node.
     pub(crate) answers: Vec<(u64, String)>,
-    /// Who leads in which term, in the eyes of whom: time, witness, term, leader.
+    /// Each node's view of the leadership: time, observer, term, leader.
     pub(crate) leads: Vec<(u64, u64, u64, u64)>,
-    /// The states of nodes that are not alive: time, witness, node, state.
+    /// Nodes reported as not alive: time, observer, node, state.
     pub(crate) troubles: Vec<(u64, String, String, NodeState)>,
-    /// Units under way: time, unit.
+    /// Running units: time, unit.
     pub(crate) running: Vec<(u64, RunningInfo)>,
-    /// When it was looked which processes are there, each time with the milliseconds since the look
-    /// before on a clock that does not jump.
+    /// Process samples: time, and the milliseconds since the previous sample on the monotonic
+    /// clock.
     pub(crate) looks: Vec<(u64, u64)>,
-    /// The memory of each process that was there at a look: time, node, process, kibibytes.
+    /// The memory of each process at each sample: time, node, process id, kibibytes.
     pub(crate) memory: Vec<(u64, String, u32, u64)>,
-    /// The names of nodes by their numbers.
+    /// Node names by id.
     pub(crate) names: BTreeMap<u64, String>,
-    /// Who votes, as the leader said last.
+    /// The voters, as last reported by the leader.
     pub(crate) voters: BTreeSet<String>,
     /// Slots of each node.
     pub(crate) slots: BTreeMap<String, u32>,
     /// The records of the study.
     pub(crate) entries: Vec<Entry>,
-    /// How many of them there were when somebody told.
+    /// The number of records at each successful poll: time, count.
     pub(crate) counts: Vec<(u64, usize)>,
 }
 
 impl Seen {
-    /// How the node of a number is called.
+    /// A node's name, or its id if the name is unknown.
     pub(crate) fn label(&self, node: u64) -> String {
         self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
     }
@@ -70,21 +70,21 @@ impl Seen {
         self.entries.iter().rev().take(3).any(|e| matches!(e.record, Record::StudyEnded { .. }))
     }
 
-    /// How far this machine's clock has jumped ahead meanwhile, in milliseconds: what nodes note
-    /// does not follow before another one leads.
+    /// How far the host's wall clock jumped forward, in milliseconds. Record timestamps follow such
+    /// a jump only after a leader change.
     pub(crate) fn jumped(&self) -> u64 {
         let steps = self.looks.windows(2);
         steps.map(|pair| pair[1].0.saturating_sub(pair[0].0 + pair[1].1 + 500)).sum()
     }
 
-    /// Units that count.
+    /// The number of committed units.
     pub(crate) fn commits(&self) -> usize {
         let commits = |entry: &&Entry| matches!(entry.record, Record::UnitCommitted(_));
         self.entries.iter().filter(commits).count()
     }
 }
 
-/// A thread that watches.
+/// A handle to the observing thread.
 pub(crate) struct Watch {
     seen: Arc<Mutex<Seen>>,
     over: Arc<AtomicBool>,
@@ -92,7 +92,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Begins to watch a study of a cluster.
+    /// Starts observing a study.
     pub(crate) fn start(stand: &Arc<Stand>, study: &str) -> Self {
         let (seen, over) =
             (Arc::new(Mutex::new(Seen::default())), Arc::new(AtomicBool::new(false)));
@@ -105,12 +105,12 @@ impl Watch {
         Self { seen, over, thread: Some(thread) }
     }
 
-    /// What has been seen so far.
+    /// The observations so far.
     pub(crate) fn seen(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends it; what was seen.
+    /// Stops the thread and returns the observations.
     pub(crate) fn end(mut self) -> Seen {
         self.over.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -136,7 +136,7 @@ struct Eye {
     seen: Arc<Mutex<Seen>>,
 }
 
-/// What one node says.
+/// One node's responses in one polling round.
 struct Told {
     at: u64,
     witness: String,
@@ -215,7 +215,7 @@ impl Eye {
             if *leader == Some(*id) {
                 seen.voters = voters.iter().map(|voter| voter.name.clone()).collect();
             }
-            // Who has no vote knows no term.
+            // Non-voters do not know the term.
             if let Some(leader) = leader.filter(|_| *term > 0) {
                 seen.leads.push((*at, *id, *term, leader));
             }
@@ -223,7 +223,8 @@ impl Eye {
         seen.leader().map(str::to_owned)
     }
 
-    /// Takes in what one node knows of the study; false if it says nothing.
+    /// Fetches the study's new records and running units from one node. Returns `false` if it does
+    /// not respond.
     async fn follow(&self, api: &str) -> bool {
         let known = self.seen().entries.len();
         let path = format!("/v1/studies/{}/records?from={known}&format={FORMAT}", self.study);
@@ -256,7 +257,7 @@ async fn get(peers: &Peers, api: &str, path: &str) -> Option<Vec<u8>> {
     asked.await.ok().map(|answer| answer.body.to_vec())
 }
 
-/// The records that an answer holds.
+/// Decodes the records in a response.
 fn entries(bytes: &[u8]) -> Vec<Entry> {
     let records: Vec<Vec<u8>> = postcard::from_bytes(bytes).unwrap();
     records.iter().map(|record| Entry::decode(record).unwrap()).collect()

@@ -1,4 +1,4 @@
-//! Questions to single nodes over HTTP, as clients ask them.
+//! An HTTP client that queries individual nodes.
 
 use bytes::Bytes;
 use http::Method;
@@ -15,10 +15,10 @@ use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
-/// How long a node may take to answer, also on a busy machine.
+/// The timeout of a query; generous, for loaded machines.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// How long a node may take to say that it did something: longer than a leader waits for others.
+/// The timeout of a command; longer than the leader's own wait for other nodes.
 const ORDER: Duration = Duration::from_secs(20);
 
 /// A client with the cluster's secret.
@@ -83,7 +83,7 @@ impl Api {
         self.json(node, "/v1/studies")
     }
 
-    /// Pauses a study, by way of this node; `Ok` when it is durable.
+    /// Pauses a study through this node. Returns `Ok` once the pause is durable.
     pub(crate) fn pause(&self, node: SocketAddr, study: &str) -> Result<(), String> {
         let path = format!("/v1/studies/{study}/pause");
         self.ask_within(node, Method::POST, &path, ORDER).map(drop)

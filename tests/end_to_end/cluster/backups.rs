@@ -1,4 +1,4 @@
-//! Clusters that begin anew: from a backup, and from the last voter that is left.
+//! Disaster recovery: restoring a backup, and forced recovery from the last surviving voter.
 
 use super::harness::{Cluster, Layout};
 use super::reference::Plot;
@@ -7,7 +7,7 @@ use std::fs;
 use wallaby::wallaby_core::record::Record;
 use wallaby_actors::cluster::api_types::StudyPhase;
 
-/// The exit code of a folder that cannot be used.
+/// The exit code for an unusable folder.
 const FOLDER_UNUSABLE: i32 = 6;
 
 fn configuration(name: &str) -> String {
@@ -15,7 +15,7 @@ fn configuration(name: &str) -> String {
 }
 
 impl Cluster {
-    /// Submits a study, if it is not there, and requires that it ends as in one process alone.
+    /// Submits a study unless it exists, and asserts that it ends like a single-process run.
     #[track_caller]
     pub(crate) fn conclude_study(&mut self, plot: &Plot) {
         self.submit(plot, &[]);
@@ -113,13 +113,13 @@ fn the_last_voter_that_is_left_goes_on_alone_and_new_ones_join_it() {
     shown.complains("nothing is changed yet");
     let done = cluster.sandbox.wallaby(&accepted).finish().expect(0);
     assert!(done.out.contains("node2 is the only voter now"), "{done:?}");
-    // The others would not find their way to a second successor.
+    // After a second recovery the other nodes could not find the new cluster.
     let again = cluster.sandbox.wallaby(&accepted).finish().expect(FOLDER_UNUSABLE);
     again.complains("is already the only voter: start it");
     cluster.start("node2");
     cluster.await_ready();
     ["node1", "node3"].iter().for_each(|name| cluster.start(name));
     cluster.await_ready();
-    // Partitions that lay on the other two only are brought again.
+    // Resubmitting uploads the partitions that only the other two nodes held.
     cluster.conclude_study(&plot);
 }

@@ -1,4 +1,4 @@
-//! A study that gets no further says why, and a command whose outcome nobody knows says that.
+//! A blocked study reports its cause, and a command with an unknown outcome reports that.
 
 use super::harness::{Cluster, Layout};
 use super::measure::tell;
@@ -10,7 +10,7 @@ use wallaby::wallaby_core::ids::Digest;
 use wallaby::wallaby_core::record::Record;
 use wallaby_actors::cluster::api_types::StudyPhase;
 
-/// The blob of a partition.
+/// The digest of a partition's blob.
 #[track_caller]
 fn partition_of(cluster: &Cluster, study: &str, partition: usize) -> Digest {
     let entries = cluster.ask(|api, node| api.records(node, study)).unwrap();
@@ -18,7 +18,7 @@ fn partition_of(cluster: &Cluster, study: &str, partition: usize) -> Digest {
     creation.manifest.partitions[partition].digest
 }
 
-/// Damages every copy of a blob; the nodes that had one.
+/// Corrupts every replica of a blob. Returns the nodes that held one.
 fn damage(cluster: &Cluster, blob: &Digest) -> Vec<String> {
     let digits = blob.to_string();
     let copy = |data: &std::path::Path| data.join("blobs").join(&digits[..2]).join(&digits[2..]);
@@ -35,13 +35,13 @@ fn a_partition_of_which_every_copy_is_damaged_is_named() {
     cluster.submit(&plot, &[]);
     cluster.await_units(plot.name, 10);
     let blob = partition_of(&cluster, plot.name, 2);
-    // What is in memory is not read again.
+    // Restart the nodes, because a partition cached in memory is not read again.
     cluster.there().iter().for_each(|name| cluster.kill(name));
     let had = damage(&cluster, &blob);
     assert!(had.len() >= 2, "{had:?}");
     cluster.start_all();
     let back = Instant::now();
-    // The file that the study was submitted from is still there, and no node may read it.
+    // The original data file still exists, but nodes must not read it.
     let status = await_some("status names the partition", DEADLINE, || {
         let told = cluster.wallaby(&["status", plot.name]).finish();
         let named = told.out.contains("no readable copy of partition 2");
@@ -65,7 +65,7 @@ fn a_partition_of_which_every_copy_is_damaged_is_named() {
 #[test]
 fn without_a_majority_a_command_says_that_its_outcome_is_not_known_and_status_who_is_missing() {
     let mut cluster = Layout::voters(3, "delay:100").start();
-    // `resume digits` would mean the folder of that name.
+    // Not `digits`: `resume digits` would refer to the folder of that name.
     let plot = Plot { name: "steered", trials: 8, epochs: 4, ..Plot::default() };
     cluster.submit(&plot, &[]);
     cluster.await_units(plot.name, 5);
@@ -78,7 +78,7 @@ fn without_a_majority_a_command_says_that_its_outcome_is_not_known_and_status_wh
     let status = cluster.said(&["status", plot.name]);
     assert!(status.contains("only 1 of 3 voters are online"), "{status}");
     assert!(followers.iter().all(|name| status.contains(name)), "{status}");
-    // Whether it was taken or not, to repeat it is harmless.
+    // Pausing is idempotent, so it does not matter whether the first request was applied.
     cluster.start(&followers[0]);
     cluster.said(&["pause", plot.name]);
     cluster.await_phase(plot.name, StudyPhase::Paused, DEADLINE);
@@ -94,7 +94,7 @@ fn fetch_waits_for_nodes_that_are_down_and_goes_on_when_they_are_back() {
     let plot = Plot { trials: 3, epochs: 1, ..Plot::default() };
     cluster.submit(&plot, &[]);
     cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
-    // Each has the only copy of some partitions.
+    // Each of these holds the only replica of some partitions.
     let down = [cluster.followers().remove(0), "node4".to_owned()];
     down.iter().for_each(|name| cluster.kill(name));
     let mut fetching = cluster.wallaby(&["fetch", plot.name, "fetched"]).start();

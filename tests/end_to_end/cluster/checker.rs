@@ -1,6 +1,6 @@
-//! Says whether a cluster has kept its promises, from what is left at the end: the records of its
-//! studies, the journals of its voters, the blobs of its nodes, and what the same studies come to
-//! in one undisturbed process. Knows nothing of how the cluster was run or hurt.
+//! Checks a cluster's invariants from its final state: the records of its studies, the journals of
+//! its voters and the blobs of its nodes, compared with a fault-free single-process run. Knows
+//! nothing about the faults that were injected.
 
 mod blobs;
 mod history;
@@ -14,47 +14,48 @@ use wallaby::wallaby_core::record::Entry;
 use wallaby::wallaby_core::study::Study;
 use wallaby_journal::Record;
 
-/// What is left of a cluster.
+/// The final state of a cluster.
 pub(crate) struct Evidence {
-    /// The records of each study, as a node gave them out.
+    /// The records of each study, as served by a node.
     pub(crate) studies: BTreeMap<String, Vec<Entry>>,
-    /// The records of the journal of each node that has one, read when it had ended.
+    /// The journal of each node that has one, read after the node exited.
     pub(crate) journals: BTreeMap<String, Vec<Record>>,
-    /// Who said that it leads, and in which term.
+    /// Each claim of leadership, as node name and term.
     pub(crate) terms: Vec<(String, u64)>,
-    /// What lay on each node that took part to the end.
+    /// The blobs on each node that was still a member at the end.
     pub(crate) blobs: BTreeMap<String, BTreeSet<Digest>>,
 }
 
 /// What is expected of a cluster.
 pub(crate) struct Expected<'a> {
-    /// Each study at the end of an undisturbed run of one process, by its name in the cluster.
+    /// The final state of each study in a fault-free single-process run, by its name in the
+    /// cluster.
     pub(crate) undisturbed: BTreeMap<String, &'a Study>,
-    /// Trials of any study that may have failed; nothing is expected of their results.
+    /// Trials that are allowed to fail, in any study. Their results are not checked.
     pub(crate) failing: BTreeSet<u32>,
-    /// How many nodes at least hold each partition at the end.
+    /// The minimum number of replicas of each partition at the end.
     pub(crate) copies: usize,
-    /// The most blobs that may be left on all nodes together though nobody needs them.
+    /// The maximum number of unreferenced blobs, summed over all nodes.
     pub(crate) garbage_max: usize,
 }
 
-/// What was found in a cluster that has kept its promises.
+/// Statistics of a cluster that passed the checks.
 #[derive(Debug, Default)]
 pub(crate) struct Checked {
     /// Results that were committed and rolled back: work that was done twice.
     pub(crate) repeated: usize,
-    /// Tries that failed or were lost.
+    /// Attempts that failed or were lost.
     pub(crate) failures: usize,
-    /// Blobs that nobody needs.
+    /// Unreferenced blobs.
     pub(crate) garbage: usize,
-    /// Terms in which somebody led.
+    /// Terms that had a leader.
     pub(crate) terms: usize,
 }
 
-/// Checks everything.
+/// Checks all invariants.
 ///
 /// # Errors
-/// Every promise that was broken, in a sentence each.
+/// One message for each violation.
 pub(crate) fn check(evidence: &Evidence, expected: &Expected<'_>) -> Result<Checked, Vec<String>> {
     let mut wrong = Vec::new();
     let mut checked = Checked::default();
@@ -84,7 +85,7 @@ pub(crate) fn check(evidence: &Evidence, expected: &Expected<'_>) -> Result<Chec
     if wrong.is_empty() { Ok(checked) } else { Err(wrong) }
 }
 
-/// What is wrong with the blobs alone, which may need time to come right.
+/// Checks only the blob invariants, which hold eventually and so can be polled.
 pub(crate) fn check_blobs(evidence: &Evidence, expected: &Expected<'_>) -> Result<(), Vec<String>> {
     let mut wrong = Vec::new();
     blobs::check(evidence, expected, &mut wrong);

@@ -1,4 +1,4 @@
-//! Clocks that jump by hours. `libfaketime` stands between the nodes and the system's clock.
+//! Wall clocks that jump by hours, injected with `libfaketime`.
 
 use super::harness::{Cluster, Layout};
 use super::reference::Plot;
@@ -11,14 +11,14 @@ use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, StudyPhase};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Where the library may be.
+/// Possible paths of `libfaketime`.
 const LIBRARIES: [&str; 3] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib64/faketime/libfaketimeMT.so.1",
 ];
 
-/// The library, or a word that the test is skipped, past the test runner.
+/// Finds the library, or prints a skip notice that bypasses the test's output capture.
 fn library() -> Option<&'static str> {
     let found = LIBRARIES.into_iter().find(|path| Path::new(path).exists());
     if found.is_none() {
@@ -41,7 +41,7 @@ fn clocks_that_jump_by_hours_on_the_leader_and_on_a_trainer_change_nothing() {
         set("LD_PRELOAD", library);
         set("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap());
         set("FAKETIME_NO_CACHE", "1");
-        // The monotonic clock does not jump: that is what makes it one.
+        // The monotonic clock must not jump.
         set("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     }
     cluster.start_all();
@@ -53,13 +53,13 @@ fn clocks_that_jump_by_hours_on_the_leader_and_on_a_trainer_change_nothing() {
     cluster.sandbox.write(&format!("{follower}/clock"), "-7h");
     cluster.await_units(plot.name, before + 20);
     assert_eq!(cluster.leader(), leader, "nobody was taken for dead");
-    // Also a life that begins in the past.
+    // Restart a node, so that its new incarnation starts in the past.
     let before = cluster.state_seen_by(&leader, &follower).unwrap();
     cluster.kill(&follower);
     cluster.start(&follower);
     let back = await_alive(&cluster, &leader, &follower);
     assert!(back.boot + 6 * HOUR.as_nanos() as u64 <= before.boot, "{before:?}, {back:?}");
-    // Also a leader in the past: it reads the clock when it begins to lead.
+    // Elect a leader whose clock is in the past: it reads the clock when its term starts.
     for name in cluster.followers() {
         cluster.sandbox.write(&format!("{name}/clock"), "-7h");
     }
@@ -78,7 +78,7 @@ fn clocks_that_jump_by_hours_on_the_leader_and_on_a_trainer_change_nothing() {
     cluster.conclude(&plot);
 }
 
-/// Waits until the present life of a node is heard of.
+/// Waits until the observer sees the node's current incarnation as alive.
 #[track_caller]
 fn await_alive(cluster: &Cluster, witness: &str, name: &str) -> NodeInfo {
     await_some(&format!("{name} is there again"), DEADLINE, || {

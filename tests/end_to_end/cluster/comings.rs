@@ -1,4 +1,4 @@
-//! Nodes that come, leave in order, and come back without their disk.
+//! Nodes that join, leave gracefully, and rejoin after losing their disk.
 
 use super::harness::Layout;
 use super::measure::tell;
@@ -30,7 +30,7 @@ fn a_wiped_voter_joins_under_a_new_number_and_votes_again() {
     });
     tell("a wiped voter votes again", rejoined.elapsed());
 
-    // It keeps the new number.
+    // The new id survives a restart.
     cluster.kill(&victim);
     cluster.start(&victim);
     await_some("it is back under the new number", DEADLINE, || {
@@ -41,14 +41,14 @@ fn a_wiped_voter_joins_under_a_new_number_and_votes_again() {
     cluster.conclude(&plot);
 }
 
-/// Three voters, and one more node that has no vote.
+/// Three voters and one non-voter.
 fn with_a_trainer(faults: &'static str) -> Layout {
     Layout { nodes: 4, ..Layout::voters(3, faults) }
 }
 
 #[test]
 fn a_trainer_that_joins_in_mid_study_gets_work() {
-    // One holder of each partition: the newcomer's share of them can be visited nowhere else.
+    // With one replica, the new node's partitions can be trained on nowhere else.
     let mut cluster = Layout { replicas: 1, ..with_a_trainer("delay:150") }.set_up();
     ["node1", "node2", "node3"].iter().for_each(|name| cluster.start(name));
     cluster.await_ready();
@@ -78,7 +78,8 @@ fn a_trainer_that_joins_in_mid_study_does_its_share_although_trials_could_stay_w
     cluster.await_unit_on(plot.name, "node4");
     tell("a newcomer has work, with two holders of each partition", joined.elapsed());
     let newcomer = cluster.state_seen_by("node1", "node4").unwrap().id;
-    // From here on each node has a quarter of the work; the last units are few for four nodes.
+    // From here on each node should do a quarter of the work, except at the end, when units run
+    // short.
     let began = cluster.study(plot.name).unwrap().records;
     cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
     let entries = cluster.ask(|api, node| api.records(node, plot.name)).unwrap();
@@ -94,7 +95,7 @@ fn a_trainer_that_joins_in_mid_study_does_its_share_although_trials_could_stay_w
 
 #[test]
 fn a_trainer_made_anew_under_another_name_goes_on_with_what_its_folder_holds() {
-    // One holder of each partition: nobody else could go on with its share.
+    // With one replica, no other node could take over its partitions.
     let mut cluster = Layout { replicas: 1, ..with_a_trainer("delay:150") }.start();
     let plot = Plot::default();
     cluster.submit(&plot, &[]);

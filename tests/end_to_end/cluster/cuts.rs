@@ -1,6 +1,6 @@
-//! Links between nodes that are cut, in both directions or in one, and links that lose packets.
-//! Gossip finds a way around a cut between two, so nobody is taken for dead; what is silent there
-//! is caught by sessions and leases.
+//! Partial network partitions: links cut in one or both directions, and packet loss. Gossip routes
+//! around a single cut link, so no node is declared dead; sessions and leases detect the silence
+//! instead.
 
 use super::api::Api;
 use super::harness::{Cluster, Layout};
@@ -14,29 +14,28 @@ use wallaby::wallaby_core::record::Record;
 use wallaby::wallaby_core::unit::Unit;
 use wallaby_actors::cluster::api_types::RunningInfo;
 
-/// Long enough that it still runs when a lease has ended and the link is whole again.
+/// A study that is still running after a lease has expired and the link has healed.
 fn long() -> Plot {
     Plot { trials: 8, epochs: 4, ..Plot::default() }
 }
 
-/// Three voters and a trainer without a vote.
+/// Three voters and one non-voter.
 fn four() -> Layout {
     Layout { nodes: 4, ..Layout::voters(3, "delay:300") }
 }
 
-/// Any node that votes and does not lead.
+/// Any voter other than the leader.
 fn voter(cluster: &Cluster) -> String {
     let mut followers = cluster.followers().into_iter();
     followers.rfind(|name| name != "node4").unwrap()
 }
 
-/// The number of a node.
 fn number(cluster: &Cluster, name: &str) -> Result<NodeId, String> {
     let known = cluster.ask(Api::nodes)?.into_iter().find(|node| node.name == name);
     known.map(|node| NodeId(node.id)).ok_or_else(|| format!("nobody knows {name}"))
 }
 
-/// What the records tell of a node: its results that count, and its units that were given up.
+/// Returns the number of a node's committed units, and its failed or lost units.
 fn deeds(cluster: &Cluster, study: &str, name: &str) -> Result<(usize, Vec<Unit>), String> {
     let node = number(cluster, name)?;
     let entries = cluster.ask(|api, witness| api.records(witness, study))?;
@@ -62,7 +61,7 @@ fn await_contribution(cluster: &Cluster, study: &str, name: &str, since: Instant
     tell("the node contributes again", since.elapsed());
 }
 
-/// Waits until a unit of a node is given up.
+/// Waits until one of the node's units is recorded as lost.
 #[track_caller]
 fn await_loss(cluster: &Cluster, study: &str, name: &str, since: Instant) -> RunningInfo {
     let lost = await_some(&format!("{name} loses its unit"), DEADLINE, || {
@@ -74,8 +73,8 @@ fn await_loss(cluster: &Cluster, study: &str, name: &str, since: Instant) -> Run
     RunningInfo { slot, node: name.to_owned(), unit: lost.into(), since: 0 }
 }
 
-/// Cuts links of the leader and a node; its unit must run elsewhere, the study go on meanwhile, and
-/// the node be of use when the links are whole again.
+/// Cuts the link between the leader and a node. Asserts that the node's unit is reassigned, that
+/// the study makes progress, and that the node contributes again after the link heals.
 fn cut_from_the_leader(victim: impl Fn(&Cluster) -> String, cut: impl Fn(&Network, &str, &str)) {
     let Some((mut cluster, network)) = four().start_apart() else { return };
     let plot = long();
@@ -126,7 +125,7 @@ fn a_voter_that_does_not_hear_the_leader_loses_its_unit_to_others_and_comes_back
     cut_from_the_leader(voter, |network, leader, voter| network.mute(leader, voter));
 }
 
-/// Lets a node lose a fifth of what it sends and is sent, for a while in which units are committed.
+/// Drops 20% of a node's packets in both directions while 60 units are committed.
 fn lose_packets_of(victim: impl Fn(&Cluster) -> String) {
     let Some((mut cluster, network)) = four().start_apart() else { return };
     let plot = long();

@@ -1,4 +1,4 @@
-//! Data that only one node holds, and data that nobody needs any more.
+//! Unreplicated data, and garbage collection of data that is no longer needed.
 
 use super::evidence::blobs_of;
 use super::harness::Layout;
@@ -14,7 +14,7 @@ fn a_study_without_the_only_holder_of_a_partition_pauses_and_goes_on_when_it_is_
     let mut cluster = Layout { replicas: 1, ..Layout::voters(3, "delay:60") }.start();
     let plot = Plot::default();
     cluster.submit(&plot, &[]);
-    // Otherwise the nodes would read the partition from here again.
+    // Remove the source, so that the nodes cannot read the partition from it again.
     std::fs::remove_dir_all(cluster.sandbox.path("digits")).unwrap();
     cluster.await_units(plot.name, 10);
     let victim = cluster.followers().remove(0);
@@ -34,7 +34,7 @@ fn a_study_without_the_only_holder_of_a_partition_pauses_and_goes_on_when_it_is_
     let entries = cluster.ask(|api, node| api.records(node, plot.name)).unwrap();
     cluster.conclude(&plot);
 
-    // What was under way elsewhere may have come in; nothing has begun.
+    // Units in flight on other nodes may commit during the pause, but none may start.
     let at = |wanted: fn(&Record) -> bool| entries.iter().position(|entry| wanted(&entry.record));
     let lost =
         |record: &Record| matches!(record, Record::StudyPaused { cause: Pause::DataLost(_) });
@@ -80,7 +80,7 @@ fn a_deleted_study_leaves_no_blob_on_any_node_and_frees_its_name() {
         let blobs: Vec<_> = cluster.nodes().iter().map(|node| blobs_of(node).len()).collect();
         holds(blobs == [0, 0, 0], || format!("{blobs:?}"))
     });
-    // Another study of this name.
+    // The name can be reused for a different study.
     cluster.submit(&plot, &["--set", "model.hidden=[9]"]);
     cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
 }

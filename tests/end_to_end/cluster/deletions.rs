@@ -1,11 +1,11 @@
-//! Studies that are deleted give their room back.
+//! Deleting studies frees their space in the journal.
 
 use super::harness::{Cluster, Layout};
 use super::reference::Plot;
 use super::waiting::{DEADLINE, await_some, holds};
 use wallaby_actors::cluster::api_types::StudyPhase;
 
-/// Makes and deletes so many small studies.
+/// Runs and deletes `studies` small studies.
 fn make_and_delete(cluster: &Cluster, studies: u32) {
     let plot = Plot { name: "passing", trials: 2, epochs: 1, partitions: 2 };
     for _ in 0..studies {
@@ -23,12 +23,12 @@ fn the_records_of_studies_that_are_deleted_leave_the_journal() {
     make_and_delete(&cluster, 60);
     let written = metric(&cluster, "wallaby_journal_records_total");
     assert!(written > 900.0, "{written} records");
-    // Those of the diary stay, and so do some that are not worth a removal yet.
+    // Event log records remain, and so do records below the compaction threshold.
     await_some("records of no use leave the journal", DEADLINE, || {
         let entries = metric(&cluster, "wallaby_journal_entries");
         holds(entries < 500.0, || format!("{entries} entries of {written}"))
     });
-    // What is left is a whole journal, and a study in it like any other.
+    // The compacted journal must survive a restart and accept a new study.
     cluster.stop_all();
     cluster.start_all();
     cluster.conclude_study(&Plot::default());

@@ -1,4 +1,4 @@
-//! Nodes of which some compute on graphics cards. Software that behaves like a card stands in for one.
+//! Clusters that mix CPU and GPU nodes. A software adapter stands in for the GPU.
 
 use super::harness::Layout;
 use super::reference::Plot;

@@ -1,4 +1,4 @@
-//! `wallaby events`: who came and went, who led, and who asked for what.
+//! `wallaby events`: the event log of joins, departures, elections and user actions.
 
 use super::harness::Layout;
 use super::reference::Plot;
@@ -49,7 +49,7 @@ fn the_diary_tells_who_did_what_and_goes_on_when_the_node_that_is_asked_dies() {
     assert!(numbers.eq(0..told.len() as u64), "each event once, in order: {told:#?}");
     let elected = told.iter().any(|event| event["kind"] == "leader-elected");
     assert!(elected, "{told:#?}");
-    // All nodes tell the same, also after all of them have started anew.
+    // The event log survives a restart of all nodes.
     cluster.stop_all();
     cluster.start_all();
     let shown = cluster.said(&["events", "--json"]);

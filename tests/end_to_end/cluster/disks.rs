@@ -5,7 +5,7 @@ use super::reference::Plot;
 use crate::small_disk::SmallDisk;
 use wallaby_actors::cluster::api_types::NodeState;
 
-/// Room for the partitions of a node and a checkpoint or two.
+/// Enough space for a node's partitions and one or two checkpoints.
 const KILOBYTES: u32 = 900;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Brings a cluster of local processes to its end and hands what is left of it to the checker.
+//! Runs a cluster of local processes to completion and passes its final state to the checker.
 
 use super::api::Api;
 use super::checker::{Checked, Evidence, Expected, check, check_blobs};
@@ -15,32 +15,33 @@ use wallaby::wallaby_core::study::Study;
 use wallaby_actors::cluster::api_types::StudyPhase;
 use wallaby_journal::{Record, read_journal};
 
-/// How long a study may take to its end.
+/// The timeout for a study to end.
 const END: Duration = Duration::from_secs(120);
 
-/// What is left by units at hand when nodes died, and by copies that come when their state has been
-/// released, stays for a minute, in case that it is needed.
+/// The garbage that a kill may leave. Outputs of units in flight on a killed node, and replicas
+/// that arrive after their checkpoint was released, are retained for a minute in case they are
+/// needed.
 const GARBAGE_OF_A_KILL: usize = 24;
 
-/// How long copies and removals may take that are due at once: less than that minute.
+/// The timeout for immediate replication and garbage collection; shorter than that minute.
 const TIDYING: Duration = Duration::from_secs(45);
 
-/// What may be different from an undisturbed run.
+/// The permitted deviations from a fault-free run.
 #[derive(Debug, Clone)]
 pub(crate) struct Allowed {
     /// Trials that may have failed.
     pub(crate) failing: BTreeSet<u32>,
-    /// Blobs that may be left over.
+    /// The maximum number of unreferenced blobs.
     pub(crate) garbage_max: usize,
-    /// How long tidying up may take.
+    /// How long replication and garbage collection may take.
     pub(crate) tidying: Duration,
-    /// How many nodes must have the data at the end, if not as many as the cluster is to keep.
-    /// The data of a study that has ended is not brought to other nodes when its holders die.
+    /// Overrides the number of replicas of the data required at the end. The data of an ended study
+    /// is not re-replicated when its holders die.
     pub(crate) copies: Option<usize>,
 }
 
 impl Default for Allowed {
-    /// What a kill may leave.
+    /// The tolerances after a kill.
     fn default() -> Self {
         let (failing, garbage_max) = (BTreeSet::new(), GARBAGE_OF_A_KILL);
         Self { failing, garbage_max, tidying: TIDYING, copies: None }
@@ -48,13 +49,13 @@ impl Default for Allowed {
 }
 
 impl Cluster {
-    /// Waits for the end of a study, ends the cluster, and checks everything.
+    /// Waits for a study to end, stops the cluster, and checks all invariants.
     #[track_caller]
     pub(crate) fn conclude(&mut self, plot: &Plot) -> Checked {
         self.conclude_allowing(&[plot], &Allowed::default())
     }
 
-    /// As [`Cluster::conclude`], of several studies that are all there were.
+    /// Like [`Cluster::conclude`], for several studies. They must be all of the cluster's studies.
     #[track_caller]
     pub(crate) fn conclude_allowing(&mut self, plots: &[&Plot], allowed: &Allowed) -> Checked {
         let undisturbed: BTreeMap<String, Study> =
@@ -94,8 +95,7 @@ impl Cluster {
         }
     }
 
-    /// The records of a study that has ended, as soon as every node that is there gives out the
-    /// same.
+    /// Waits until all running nodes serve the same records of an ended study, and returns them.
     #[track_caller]
     fn told_by_all(&self, study: &str) -> Vec<wallaby::wallaby_core::record::Entry> {
         await_some(&format!("all nodes tell the same of {study}"), DEADLINE, || {
@@ -116,7 +116,7 @@ impl Cluster {
     }
 }
 
-/// What lies in the blob store of a node, which may be running.
+/// The digests in a node's blob store. The node may be running.
 pub(crate) fn blobs_of(node: &Node) -> BTreeSet<Digest> {
     let names = |folder: &Path| {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -130,7 +130,7 @@ pub(crate) fn blobs_of(node: &Node) -> BTreeSet<Digest> {
     all.collect()
 }
 
-/// The records of a node's journal, if it has one; the node must have ended.
+/// The records of a node's journal, if it has one. The node must have exited.
 fn journal_of(node: &Node) -> Option<Vec<Record>> {
     let path = node.data().join("journal.redb");
     if !path.exists() {
@@ -140,7 +140,7 @@ fn journal_of(node: &Node) -> Option<Vec<Record>> {
     Some(records)
 }
 
-/// The terms in which a node said that it leads, in all of its lives.
+/// The terms in which a node logged that it is the leader, over all its incarnations.
 fn terms_of(node: &Node) -> Vec<(String, u64)> {
     let log = node.log();
     let lines = log.lines().filter(|line| line.contains("this node is the leader term="));

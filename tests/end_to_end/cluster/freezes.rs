@@ -1,4 +1,4 @@
-//! Processes that stand still and come back: what they say then is of the past.
+//! Processes frozen with SIGSTOP and resumed later, when their messages are stale.
 
 use super::harness::{Cluster, Layout};
 use super::measure::{await_detection, await_progress, await_rerun, tell};
@@ -7,15 +7,15 @@ use super::waiting::{DEADLINE, await_some, holds};
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeState, Role};
 
-/// Waits until so much time has passed: that is what is asked for.
+/// Waits until `span` has passed. Here the duration itself is part of the scenario.
 fn await_moment(what: &str, since: Instant, span: Duration) {
     await_some(what, span + DEADLINE, || holds(since.elapsed() >= span, || "not yet".to_owned()));
 }
 
-/// How long a frozen node keeps its units at most.
+/// The longest time for which a frozen node keeps its units.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Freezes a follower in mid-unit for a while in which the others go on, and checks the end.
+/// Freezes a follower in mid-unit for `span` while the others continue, then checks the result.
 fn freeze_a_trainer(faults: &'static str, span: Duration) {
     let mut cluster = Layout::voters(3, faults).start();
     let plot = Plot::default();

@@ -1,6 +1,6 @@
-//! A cluster of real processes: set up, started, hurt and taken down. Everything it has started
-//! is ended and everything it has written removed when it is dropped, also after a failure; then
-//! the ends of all logs are shown.
+//! A test harness for clusters of real processes: set-up, start, fault injection and teardown.
+//! Dropping it kills its processes and removes its files; after a failure it prints the tail of
+//! each log.
 
 #![allow(clippy::print_stderr, reason = "the test runner shows it when a test fails")]
 
@@ -25,31 +25,32 @@ use wallaby_links::secret::Secret;
 /// The name of the file with the secret.
 pub(crate) const SECRET: &str = "cluster.secret";
 
-/// What a cluster is to be like. Nodes are called `node1`, `node2`, …; the first ones found it and vote.
+/// The shape of a test cluster. Nodes are named `node1`, `node2`, …; the first ones bootstrap it
+/// and vote.
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
     pub(crate) nodes: usize,
     pub(crate) voters: usize,
-    /// Units at once on each node.
+    /// Slots per node.
     pub(crate) slots: u32,
     /// How many nodes hold each partition.
     pub(crate) replicas: u32,
-    /// `WALLABY_FAULTS` of every node; each can be given others.
+    /// The initial `WALLABY_FAULTS` of every node; it can be overridden per node.
     pub(crate) faults: &'static str,
 }
 
 impl Layout {
-    /// So many nodes, all of which vote, in which every unit takes so much longer.
+    /// A layout of `nodes` voters, each with these injected `faults`.
     pub(crate) fn voters(nodes: usize, faults: &'static str) -> Self {
         Self { nodes, voters: nodes, slots: 1, replicas: 2, faults }
     }
 
-    /// Written down, nothing of it started; each node on the loopback.
+    /// Writes the configuration, with all nodes on the loopback interface. Starts nothing.
     pub(crate) fn set_up(&self) -> Cluster {
         self.set_up_with(Box::new(Loopback::of(self.nodes)))
     }
 
-    /// As [`Layout::set_up`], launched in another manner.
+    /// Like [`Layout::set_up`], with another launcher.
     pub(crate) fn set_up_with(&self, launch: Box<dyn Launch>) -> Cluster {
         let sandbox = Sandbox::new();
         Secret::generate().write_new(&sandbox.path(SECRET)).unwrap();
@@ -73,7 +74,7 @@ impl Layout {
         Cluster { nodes, voters, launch, api, sandbox, replicas, wiped: 0 }
     }
 
-    /// With all nodes started, alive and led.
+    /// Starts all nodes and waits until they are alive and have a leader.
     #[track_caller]
     pub(crate) fn start(&self) -> Cluster {
         let mut cluster = self.set_up();
@@ -92,16 +93,16 @@ impl Layout {
     }
 }
 
-/// A cluster.
+/// A test cluster and its sandbox folder.
 pub(crate) struct Cluster {
-    // First: ended before the folder goes.
+    // Declared first, so that the nodes are dropped before their folder.
     nodes: Vec<Node>,
     voters: usize,
     launch: Box<dyn Launch>,
     pub(crate) api: Api,
     pub(crate) sandbox: Sandbox,
     pub(crate) replicas: usize,
-    /// How many disks were lost.
+    /// How many nodes have had their data folder wiped.
     pub(crate) wiped: usize,
 }
 
@@ -121,15 +122,15 @@ impl Cluster {
         &self.nodes
     }
 
-    /// The names of the nodes that run.
+    /// The names of the running nodes.
     pub(crate) fn there(&self) -> Vec<String> {
         let there = self.nodes.iter().filter(|node| node.runs());
         there.map(|node| node.name.clone()).collect()
     }
 
-    // What is done to nodes.
+    // Node control and fault injection.
 
-    /// Starts a node; whether it comes to anything is for the caller to await.
+    /// Starts a node without waiting for it to become ready.
     #[track_caller]
     pub(crate) fn start(&mut self, name: &str) {
         self.start_with(name, &[]);
@@ -143,7 +144,7 @@ impl Cluster {
         self.nodes[index].start(command, arguments);
     }
 
-    /// Starts all nodes, and waits until they are alive and led. Those that are to vote come first.
+    /// Starts all nodes, voters first, and waits until they are alive and have a leader.
     #[track_caller]
     pub(crate) fn start_all(&mut self) {
         let names: Vec<String> = self.nodes.iter().map(|node| node.name.clone()).collect();
@@ -173,13 +174,14 @@ impl Cluster {
         self.node_mut(name).thaw();
     }
 
-    /// Lets a node that sees only part of the cluster answer no questions for all of it, or again.
+    /// Sets whether [`Cluster::ask`] may query this node. A partitioned node sees only part of the
+    /// cluster.
     #[track_caller]
     pub(crate) fn believe(&mut self, name: &str, believed: bool) {
         self.node_mut(name).believed = believed;
     }
 
-    /// Removes everything that a node has stored; it must not run.
+    /// Deletes a stopped node's data folder.
     #[track_caller]
     pub(crate) fn wipe(&mut self, name: &str) {
         assert!(!self.node(name).is_there(), "{name} runs");
@@ -187,17 +189,17 @@ impl Cluster {
         self.wiped += 1;
     }
 
-    /// Sets `WALLABY_FAULTS` of a node's next lives.
+    /// Sets a node's `WALLABY_FAULTS` from its next start on.
     pub(crate) fn set_faults(&mut self, name: &str, faults: &str) {
         self.set_variable_of(name, "WALLABY_FAULTS", faults);
     }
 
-    /// Sets an environment variable of a node from its next life on.
+    /// Sets an environment variable of a node from its next start on.
     pub(crate) fn set_variable_of(&mut self, name: &str, variable: &str, value: &str) {
         self.node_mut(name).variables.insert(variable.to_owned(), value.to_owned());
     }
 
-    /// Waits until a node has ended by itself, and gives back its exit code.
+    /// Waits until a node exits on its own, and returns its exit code.
     #[track_caller]
     pub(crate) fn await_end(&mut self, name: &str) -> Option<i32> {
         let what = format!("{name} ends by itself");
@@ -207,7 +209,7 @@ impl Cluster {
         ended.code()
     }
 
-    /// Asks all nodes to end, in order, and waits until they have, with exit code 0.
+    /// Sends SIGTERM to all nodes, and asserts that each exits with code 0.
     #[track_caller]
     pub(crate) fn stop_all(&mut self) {
         let there = self.there();
@@ -228,16 +230,16 @@ impl Cluster {
         }
     }
 
-    /// Gives all nodes a variable for their next lives.
+    /// Sets an environment variable of all nodes from their next start on.
     pub(crate) fn set_variable(&mut self, name: &str, value: &str) {
         for node in &mut self.nodes {
             node.variables.insert(name.to_owned(), value.to_owned());
         }
     }
 
-    // What is seen of it.
+    // Observation.
 
-    /// The first answer of any node that runs and sees the cluster.
+    /// Returns the first successful response from a running, trusted node.
     pub(crate) fn ask<T>(
         &self,
         question: impl Fn(&Api, SocketAddr) -> Result<T, String>,
@@ -263,7 +265,7 @@ impl Cluster {
         nodes.find(|node| node.name == name).ok_or_else(|| format!("{witness} knows no {name}"))
     }
 
-    /// Waits until `witness` sees a node in a state.
+    /// Waits until `witness` sees a node in one of `states`.
     #[track_caller]
     pub(crate) fn await_state(&self, witness: &str, name: &str, states: &[NodeState]) -> NodeInfo {
         await_some(&format!("{witness} sees {name} {states:?}"), DEADLINE, || {
@@ -272,8 +274,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until everybody who is there agrees on a leader other than these, and gives back its
-    /// name.
+    /// Waits until a node reports a leader that is not in `not`, and returns its name.
     #[track_caller]
     pub(crate) fn await_leader_but(&self, not: &[&str]) -> String {
         await_some(&format!("a leader other than {not:?}"), DEADLINE, || {
@@ -284,20 +285,20 @@ impl Cluster {
         })
     }
 
-    /// The name of whoever leads.
+    /// Waits for a leader and returns its name.
     #[track_caller]
     pub(crate) fn leader(&self) -> String {
         self.await_leader_but(&[])
     }
 
-    /// The names of nodes that are there and do not lead.
+    /// The names of the running nodes other than the leader.
     #[track_caller]
     pub(crate) fn followers(&self) -> Vec<String> {
         let leader = self.leader();
         self.there().into_iter().filter(|name| *name != leader).collect()
     }
 
-    /// Waits until there is a leader, and every node that is there sees every other one alive.
+    /// Waits until every running node sees a leader, and sees all the others as alive.
     #[track_caller]
     pub(crate) fn await_ready(&mut self) {
         let there = self.there();
@@ -321,22 +322,22 @@ impl Cluster {
         });
     }
 
-    // What it is asked to do.
+    // Client commands.
 
-    /// The program as a client of this cluster.
+    /// A `wallaby` invocation configured for this cluster.
     pub(crate) fn wallaby(&self, arguments: &[&str]) -> Invocation {
         let config = self.sandbox.path("cluster.toml");
         let invocation = self.sandbox.wallaby(arguments);
         invocation.variable("WALLABY_CLUSTER", config.to_str().unwrap())
     }
 
-    /// What a client prints that succeeds.
+    /// Runs a client command, asserts that it succeeds, and returns its standard output.
     #[track_caller]
     pub(crate) fn said(&self, arguments: &[&str]) -> String {
         self.wallaby(arguments).finish().expect(0).out
     }
 
-    /// Submits a study, with more arguments.
+    /// Submits a study, with extra arguments.
     #[track_caller]
     pub(crate) fn submit(&self, plot: &Plot, more: &[&str]) {
         plot.write(&self.sandbox);
@@ -347,22 +348,22 @@ impl Cluster {
         self.said(&all);
     }
 
-    /// Where a study stands, as any node says.
+    /// The status of a study, from any node.
     pub(crate) fn study(&self, study: &str) -> Result<StudyInfo, String> {
         self.ask(|api, node| api.study(node, study))
     }
 
-    /// Where all studies stand at one moment, as any node says.
+    /// The status of all studies in one snapshot, from any node.
     pub(crate) fn studies(&self) -> Result<Vec<StudyInfo>, String> {
         self.ask(|api, node| api.studies(node))
     }
 
-    /// What runs of a study.
+    /// The running units of a study.
     pub(crate) fn running(&self, study: &str) -> Result<Vec<RunningInfo>, String> {
         self.ask(|api, node| api.running(node, study))
     }
 
-    /// Waits until so many units of a study are committed.
+    /// Waits until at least `units` units of a study are committed.
     #[track_caller]
     pub(crate) fn await_units(&self, study: &str, units: u64) -> StudyInfo {
         await_some(&format!("{units} units of {study}"), DEADLINE, || {
@@ -385,7 +386,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until a node runs a unit of a study, which must not end before.
+    /// Waits until a node runs a unit of a study. Fails if the study ends first.
     #[track_caller]
     pub(crate) fn await_unit_on(&self, study: &str, node: &str) -> RunningInfo {
         await_some(&format!("{node} runs a unit of {study}"), DEADLINE, || {

@@ -1,5 +1,5 @@
-//! Bad input from the network, on every port of nodes that work: each is refused, costs little
-//! memory and few lines of the log, and the study that runs meanwhile ends as if nobody had come.
+//! Malformed network input on every port of a busy cluster. It must be rejected at little cost in
+//! memory and log lines, without affecting the running study.
 
 mod datagrams;
 mod insider;
@@ -21,13 +21,13 @@ use wire::Wire;
 
 const MIB: u64 = 1 << 20;
 
-/// A study before that, so that nodes have taken the memory that work takes.
+/// A warm-up study, so that the nodes reach their working memory before it is measured.
 const BEFORE: Plot = Plot { name: "before", trials: 4, epochs: 2, partitions: 6 };
 
-/// A study that takes about as long as what is done to its cluster.
+/// A study that runs about as long as the bad input is sent.
 const PLOT: Plot = Plot { name: "digits", trials: 10, epochs: 3, partitions: 6 };
 
-/// A cluster that computes it, with the units that it had done when it was attacked.
+/// Starts a cluster running that study. Also returns the number of units committed so far.
 fn busy() -> (Cluster, u64) {
     let mut cluster = Layout::voters(3, "delay:150").set_up();
     // These tests check that the default filter keeps strangers from flooding the log.
@@ -40,7 +40,7 @@ fn busy() -> (Cluster, u64) {
     (cluster, seen.units_done)
 }
 
-/// Every process is the one that it was, and the study went on meanwhile.
+/// Asserts that no node has exited and that the study has made progress.
 #[track_caller]
 fn still_busy(cluster: &mut Cluster, before: u64) {
     for name in ["node1", "node2", "node3"] {
@@ -52,7 +52,7 @@ fn still_busy(cluster: &mut Cluster, before: u64) {
     assert!(whole && seen.cause.as_deref() != Some("a user cancelled it"), "{seen:?}");
 }
 
-/// The nodes as they introduce themselves.
+/// The nodes as `node1` sees them.
 fn infos(cluster: &Cluster) -> Vec<NodeInfo> {
     cluster.seen_by("node1").unwrap()
 }
@@ -65,7 +65,7 @@ fn strangers_on_the_tcp_port_are_refused_and_keep_no_peer_out() {
     for node in cluster.nodes() {
         held.extend(strangers::silent(node.address, 400));
         held.extend(strangers::dawdling(node.address, 20));
-        // Only then: whoever belongs here is answered while they are all there.
+        // An authenticated peer must be served while all those connections are open.
         Wire::of(&cluster).hello(node.address).unwrap();
         strangers::garbage(node.address);
         strangers::certificates(node.address);
@@ -89,7 +89,7 @@ fn datagrams_of_strangers_and_repeated_ones_are_refused_on_every_udp_port() {
     for node in cluster.nodes() {
         let ports = udp_ports(node.process().unwrap());
         assert!(ports.contains(&node.address.port()), "{ports:?}");
-        // The codec of gossip has two ends of its own on the loopback.
+        // The gossip codec has two more sockets on the loopback interface.
         assert_eq!(ports.len(), 3, "a node listens on ports that nobody knows of: {ports:?}");
         for port in ports {
             datagrams::garbage((Ipv4Addr::LOCALHOST, port).into(), 3000);
@@ -100,13 +100,13 @@ fn datagrams_of_strangers_and_repeated_ones_are_refused_on_every_udp_port() {
     for node in cluster.nodes() {
         let said = node.log_of_this_life();
         assert!(said.contains("rejected datagrams from 127.0.0.1"), "{said}");
-        // The ports of the codec take none but each other's datagrams, and speak of no others.
+        // The codec's sockets accept only each other's datagrams, and do not log others.
         assert!(!said.contains("chitchat"), "{said}");
     }
     let after = infos(&cluster);
     let names = |nodes: &[NodeInfo]| nodes.iter().map(|n| (n.id, n.boot)).collect::<Vec<_>>();
     assert_eq!(names(&known), names(&after), "nobody came and nobody went");
-    // A line for each port that somebody has sent from.
+    // One log line per source port.
     watched.iter().for_each(|node| node.grew_at_most(&cluster, 128 * MIB, 12));
     cluster.conclude_allowing(&[&BEFORE, &PLOT], &Allowed::default());
 }
@@ -131,7 +131,7 @@ fn nonsense_from_an_authenticated_peer_is_refused_on_every_route() {
     still_busy(&mut cluster, before);
     let said = wire.ask(cluster.node("node1").address, "GET /v1/studies", b"").text;
     assert_eq!(said.matches("\"trials_max\"").count(), 2, "a study came from nonsense: {said}");
-    // Several bodies of up to 64 MiB were on their way.
+    // Several bodies of up to 64 MiB were in flight.
     watched.iter().for_each(|node| node.grew_at_most(&cluster, 320 * MIB, 4));
     cluster.conclude_allowing(&[&BEFORE, &PLOT], &Allowed::default());
 }

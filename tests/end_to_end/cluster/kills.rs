@@ -1,4 +1,4 @@
-//! `kill -9`: of a trainer, of the leader, of two at once, of everybody.
+//! `kill -9` of a trainer, of the leader, of two nodes at once, and of all nodes.
 
 use super::harness::Layout;
 use super::measure::{await_detection, await_progress, await_rerun, tell};
@@ -10,7 +10,7 @@ use std::time::Instant;
 fn a_trainer_killed_in_mid_unit_costs_that_unit_and_nothing_else() {
     let mut cluster = Layout::voters(3, "delay:80").start();
     let victim = cluster.followers().remove(0);
-    // Started anew with long units, so that it dies in the middle of one.
+    // Restart it with long units, so that it dies in the middle of one.
     cluster.kill(&victim);
     cluster.set_faults(&victim, "delay:3000");
     cluster.start(&victim);
@@ -38,7 +38,7 @@ fn a_killed_leader_is_replaced_and_the_study_goes_on() {
     cluster.kill(&leader);
     cluster.await_leader_but(&[&leader]);
     tell("another node leads", killed.elapsed());
-    // What was under way may still arrive: that is no progress of the new leader.
+    // Units in flight may still commit; they do not prove progress under the new leader.
     await_progress(&cluster, plot.name, before + 3, killed);
     let checked = cluster.conclude(&plot);
     assert!(checked.terms >= 2, "{checked:?}");
@@ -46,7 +46,7 @@ fn a_killed_leader_is_replaced_and_the_study_goes_on() {
 
 #[test]
 fn five_voters_lose_their_leader_and_another_at_once() {
-    // Three holders of each partition: two may go at once.
+    // Three replicas of each partition, so that two nodes can fail at once.
     let mut cluster = Layout { replicas: 3, ..Layout::voters(5, "delay:150") }.start();
     let plot = Plot::default();
     cluster.submit(&plot, &[]);

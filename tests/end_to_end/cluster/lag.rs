@@ -1,4 +1,4 @@
-//! `search.lag` on a cluster: what it leaves idle is said, and can be used.
+//! `search.lag` on a cluster: idle slots are reported, with advice that fills them.
 
 use super::harness::{Cluster, Layout};
 use super::reference::Plot;

@@ -4,21 +4,20 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 
-/// A manner of launching nodes. Nodes are numbered from 0.
+/// A way to launch nodes. Nodes are numbered from 0.
 pub(crate) trait Launch {
     /// Where a node listens; the tests' own process must reach it there too.
     fn address(&self, node: usize) -> SocketAddr;
 
-    /// What becomes this node when `node` and its arguments are added. The process that is
-    /// started must turn into the program (`exec`): signals go to it.
+    /// The command that starts this node once `node` and its arguments are appended. A wrapper must
+    /// `exec` the program, so that signals reach it.
     fn command(&self, node: usize, program: &Path) -> Command;
 }
 
-/// Every node on the loopback, with a port of its own.
+/// Every node on the loopback interface, with its own port.
 pub(crate) struct Loopback(Vec<SocketAddr>);
 
 impl Loopback {
-    /// For so many nodes.
     pub(crate) fn of(nodes: usize) -> Self {
         Self((0..nodes).map(|_| free_address()).collect())
     }
@@ -34,11 +33,10 @@ impl Launch for Loopback {
     }
 }
 
-/// Below the ports that systems give to outgoing connections: a node that is started again finds
-/// its port free.
+/// Below the ephemeral port range, so that a restarted node finds its port free.
 const PORTS: std::ops::Range<u16> = 12_000..31_000;
 
-/// A loopback address that nobody listens on, and that no other test gets while this process lives.
+/// An unused loopback address, reserved against other tests for the life of this process.
 ///
 /// Nodes use even ports. The process reserves one by listening on the odd port after it, so it stays
 /// reserved while its node is down. `python/tests/servers.py` follows the same rule.

@@ -1,4 +1,4 @@
-//! How long a cluster takes to notice and to recover, told with `--nocapture`.
+//! Failure detection and recovery times, printed with `--nocapture`.
 
 #![allow(clippy::print_stdout, reason = "figures for whoever asks for them")]
 
@@ -9,37 +9,34 @@ use std::time::{Duration, Instant};
 use wallaby::wallaby_core::record::Record;
 use wallaby_actors::cluster::api_types::{NodeState, RunningInfo, UnitInfo};
 
-/// Tells how long something took.
 pub(crate) fn tell(what: &str, took: Duration) {
     println!("MEASURED {what}: {} ms", took.as_millis());
 }
 
-/// Tells how much memory something took.
 pub(crate) fn tell_size(what: &str, bytes: u64) {
     println!("MEASURED {what}: {} KiB", bytes >> 10);
 }
 
-/// Tells how much more or less something was than something else.
 pub(crate) fn tell_ratio(what: &str, ratio: f64) {
     println!("MEASURED {what}: {ratio:.2}");
 }
 
-/// Waits until `witness` knows that a node is gone or frozen.
+/// Waits until `witness` suspects a node or sees it as gone.
 #[track_caller]
 pub(crate) fn await_detection(cluster: &Cluster, witness: &str, name: &str, since: Instant) {
     cluster.await_state(witness, name, &[NodeState::Suspected, NodeState::Left]);
     tell("a node is known to be gone", since.elapsed());
 }
 
-/// Waits until a unit is committed that was not under way when something happened: more than
-/// `before` and as many as could be under way.
+/// Waits until more than `before` units are committed. To prove progress after a fault, callers add
+/// the number of units that may have been in flight.
 #[track_caller]
 pub(crate) fn await_progress(cluster: &Cluster, study: &str, before: u64, since: Instant) {
     cluster.await_units(study, before + 1);
     tell("units are committed again", since.elapsed());
 }
 
-/// Waits until a unit that a node took with it runs elsewhere, or is committed from there.
+/// Waits until a lost unit is running on another node, or has been committed by one.
 #[track_caller]
 pub(crate) fn await_rerun(cluster: &Cluster, study: &str, lost: &RunningInfo, since: Instant) {
     let elsewhere = |record: &Record| match record {

@@ -1,4 +1,4 @@
-//! Who belongs to a cluster and who votes, whatever its nodes are told and whatever becomes of them.
+//! Cluster membership and voters, under different configurations and failures.
 
 use super::harness::{Cluster, Layout};
 use super::reference::Plot;
@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 use wallaby_actors::cluster::api_types::{MemberInfo, MembersInfo, NodeState, Role, StudyPhase};
 
-/// The exit code of a node that its cluster does not let in.
+/// The exit code of a node that is not admitted to its cluster.
 const NOT_ADMITTED: i32 = 14;
 
 impl Cluster {
@@ -16,7 +16,7 @@ impl Cluster {
         serde_json::from_str(&self.said(&["members", "--json"])).unwrap()
     }
 
-    /// Waits until exactly these nodes vote, all of them there.
+    /// Waits until exactly these nodes are voters, and all are alive.
     #[track_caller]
     pub(super) fn await_voters(&self, expected: &[&str]) -> Vec<MemberInfo> {
         await_some(&format!("{expected:?} vote"), DEADLINE, || {
@@ -31,7 +31,7 @@ impl Cluster {
         })
     }
 
-    /// Tells a node other seeds than the rest.
+    /// Overrides one node's seeds.
     fn set_seeds(&mut self, name: &str, seeds: &[&str]) {
         let seeds: Vec<String> =
             seeds.iter().map(|seed| self.node(seed).address.to_string()).collect();
@@ -43,7 +43,7 @@ impl Cluster {
 #[test]
 fn nodes_found_one_cluster_whatever_the_order_of_their_seeds() {
     let mut cluster = Layout::voters(3, "").set_up();
-    // Each lists itself first, one of them nobody else.
+    // Each lists itself first, and one lists only itself.
     cluster.set_seeds("node1", &["node1"]);
     cluster.set_seeds("node2", &["node2", "node1"]);
     cluster.set_seeds("node3", &["node3", "node2"]);
@@ -62,7 +62,7 @@ fn nodes_found_one_cluster_whatever_the_order_of_their_seeds() {
 
 #[test]
 fn a_voter_that_never_comes_back_is_replaced_and_the_next_death_stops_nothing() {
-    // Each partition lies where the two that die are not.
+    // With three replicas, every partition survives the two failures.
     let mut cluster = Layout { nodes: 4, replicas: 3, ..Layout::voters(3, "delay:100") }.set_up();
     cluster.set_variable("WALLABY_CLUSTER_REPLACE_AFTER", "2s");
     cluster.start_all();
@@ -75,7 +75,7 @@ fn a_voter_that_never_comes_back_is_replaced_and_the_next_death_stops_nothing() 
     cluster.kill("node2");
     cluster.await_leader_but(&["node1", "node2"]);
     cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
-    // The dead are forgotten by command.
+    // A dead member is removed by command.
     let said = cluster.said(&["members", "remove", "node1"]);
     assert!(!said.contains("node1"), "{said}");
     ["node1", "node2"].iter().for_each(|name| cluster.start(name));
@@ -175,7 +175,7 @@ fn a_node_with_a_copy_of_anothers_folder_does_not_vote_in_its_place() {
     cluster.freeze("node3");
     copy_folder(cluster.node("node3").data(), cluster.node("node4").data());
     cluster.thaw("node3");
-    // The original moves on, so the copy is also stale: it must not get as far as finding that out.
+    // The original advances, so the copy is also stale. It must be rejected as a duplicate first.
     let plot = Plot::default();
     cluster.submit(&plot, &[]);
     cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);

@@ -1,11 +1,11 @@
-//! Nodes with less memory than their studies would like to have.
+//! Nodes with less memory than their studies need.
 
 use super::harness::{Cluster, Layout};
 use super::waiting::DEADLINE;
 use std::fs;
 use wallaby_actors::cluster::api_types::StudyPhase;
 
-/// The data of [`STUDY`]: 123 MB, 98 of them in its only partition.
+/// The data of [`STUDY`] takes 123 MB, of which 98 MB are in its only partition.
 const ROWS: usize = 60_000;
 const COLUMNS: usize = 512;
 
@@ -28,7 +28,7 @@ trials = 2
 epochs = 1
 "#;
 
-/// One node that may take 64 MiB, of which 24 are for its two units.
+/// One node limited to 64 MiB, of which 24 MiB are for its two units.
 fn small_node() -> Cluster {
     let mut cluster = Layout { slots: 2, replicas: 1, ..Layout::voters(1, "") }.set_up();
     let variables = &mut cluster.node_mut("node1").variables;
@@ -37,7 +37,7 @@ fn small_node() -> Cluster {
     cluster
 }
 
-/// A table of numbers in NumPy's format, version 1; the last column has two classes.
+/// A numeric table in NumPy's `.npy` format, version 1. The last column has two classes.
 fn table(rows: usize, columns: usize) -> Vec<u8> {
     let shape =
         format!("{{'descr': '<f4', 'fortran_order': False, 'shape': ({rows}, {columns}), }}");

@@ -1,5 +1,5 @@
-//! A cluster cut in two: the smaller side records nothing, the larger one goes on, and all tell
-//! the same story when they hear of each other again.
+//! Network partitions: the minority commits nothing, the majority continues, and all nodes converge
+//! after the partition heals.
 
 use super::harness::{Cluster, Layout};
 use super::measure::{await_progress, tell};
@@ -10,13 +10,13 @@ use std::time::Instant;
 use wallaby::wallaby_core::record::Entry;
 use wallaby_actors::cluster::api_types::{Hello, NodeState, Role, StudyPhase};
 
-/// Long enough that it runs to the end of everything that is tried.
+/// A study that outlasts the whole scenario.
 fn long() -> Plot {
     Plot { trials: 8, epochs: 4, ..Plot::default() }
 }
 
-/// What a node has that is on its own, as soon as it has given up asking others: all of it is
-/// durable, for nothing else is given out.
+/// The records on an isolated node, once it has stopped forwarding requests. Nodes serve only
+/// committed records.
 #[track_caller]
 fn records_of(cluster: &Cluster, name: &str, study: &str) -> Vec<Entry> {
     await_some(&format!("{name} answers for itself"), DEADLINE, || {
@@ -24,8 +24,8 @@ fn records_of(cluster: &Cluster, name: &str, study: &str) -> Vec<Entry> {
     })
 }
 
-/// While a node is alone, the others commit units and it records nothing, whatever it is asked for.
-/// To be called when nothing can be recorded there any more that was decided before.
+/// Asserts that the majority commits units while the isolated node commits nothing, even when sent
+/// a command. Call it only once no entry from before the partition can still be committed there.
 #[track_caller]
 fn assert_records_nothing(cluster: &Cluster, alone: &str, plot: &Plot, cut: Instant) {
     let address = cluster.node(alone).address;
@@ -35,7 +35,7 @@ fn assert_records_nothing(cluster: &Cluster, alone: &str, plot: &Plot, cut: Inst
     let before = cluster.study(plot.name).unwrap().units_done;
     let refused = cluster.api.pause(address, plot.name).unwrap_err();
     tell("the minority has refused a command", cut.elapsed());
-    // A leader alone cannot know what becomes of what it has written down.
+    // An isolated leader cannot know whether an entry that it appended will be committed.
     let statuses = ["503 Service Unavailable", "504 Gateway Timeout"];
     assert!(statuses.iter().any(|status| refused.contains(status)), "{refused}");
     cluster.await_units(plot.name, before + 20);
@@ -48,8 +48,8 @@ fn assert_records_nothing(cluster: &Cluster, alone: &str, plot: &Plot, cut: Inst
     assert!(all.len() >= stuck.len() + 20 && all.starts_with(&stuck), "the majority has forgotten");
 }
 
-/// Ends the cut, waits until all agree on who leads, and sees that nothing was done that the
-/// minority has refused.
+/// Heals the partition, waits until all nodes agree on the leader, and asserts that the command
+/// rejected by the minority was not applied.
 #[track_caller]
 fn reunite(cluster: &mut Cluster, network: &Network, alone: &str, plot: &Plot) {
     let healed = Instant::now();
@@ -67,7 +67,7 @@ fn reunite(cluster: &mut Cluster, network: &Network, alone: &str, plot: &Plot) {
     assert_ne!(study.phase, StudyPhase::Paused, "what the minority refused was done: {study:?}");
 }
 
-/// Three voters in the midst of a study.
+/// Three voters in the middle of a study.
 fn three() -> Option<(Cluster, Network, Plot)> {
     let (cluster, network) = Layout::voters(3, "delay:300").start_apart()?;
     let plot = long();

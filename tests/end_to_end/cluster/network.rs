@@ -1,7 +1,6 @@
-//! A network of a cluster's own: every node in a network namespace of its own, all of them joined
-//! by a bridge, and links between them that can be cut and made to lose packets. Made by root with
-//! `ip` and `iptables`; removed when dropped, and when the process that made it was killed, by the
-//! next one that makes any.
+//! A private network for a test cluster: one network namespace per node, joined by a bridge, with
+//! links that can be cut or made lossy. Needs root, `ip` and `iptables`. It is removed on drop, or
+//! by the next test process if its owner was killed.
 
 mod leftovers;
 mod tools;
@@ -16,13 +15,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, OnceLock};
 use tools::{ip, ip_inside, iptables, run};
 
-/// Without this variable tests that need networks are skipped where there are none.
+/// If this variable is set, tests fail instead of being skipped when namespaces are unavailable.
 const REQUIRED: &str = "WALLABY_NETNS_REQUIRED";
 
-/// Where every node listens, each at an address of its own.
+/// The port of every node; each has its own IP address.
 const PORT: u16 = 7701;
 
-/// A network; clones are the same one.
+/// A shared handle to a test network.
 #[derive(Clone)]
 pub(crate) struct Network(Arc<Namespaces>);
 
@@ -40,7 +39,7 @@ impl Drop for Namespaces {
     }
 }
 
-/// The path between any two nodes.
+/// The latency, bandwidth and loss between any two nodes.
 #[derive(Clone, Copy)]
 pub(crate) struct Link {
     pub(crate) round_trip_millis: u32,
@@ -49,7 +48,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Each node has half of the path, between it and the bridge.
+    /// Starts the relay that emulates this link. Each node's leg to the bridge is half of the path.
     fn relay(self, bridge: &str, nodes: &[String]) -> Child {
         let script = include_str!("network/slow_link.py");
         let figures = [f64::from(self.round_trip_millis) / 4.0, self.mbit.into(), self.loss / 2.0];
@@ -64,20 +63,20 @@ impl Link {
 }
 
 impl Layout {
-    /// As [`Layout::start`], with each node on a network of its own; or `None` and a word that the
-    /// test is skipped.
+    /// Like [`Layout::start`], with each node in its own network namespace. Returns `None` and
+    /// prints a skip notice if namespaces are unavailable.
     #[track_caller]
     pub(crate) fn start_apart(&self) -> Option<(Cluster, Network)> {
         self.start_behind(None)
     }
 
-    /// The same, with slow links between the nodes.
+    /// Like [`Layout::start_apart`], optionally with slow links between the nodes.
     #[track_caller]
     pub(crate) fn start_behind(&self, link: Option<Link>) -> Option<(Cluster, Network)> {
         if let Err(why) = can_be_made() {
             let required = std::env::var_os(REQUIRED).is_some();
             assert!(!required, "{REQUIRED} is set, and no network can be made: {why}");
-            // Past the test runner, which keeps what is printed to itself.
+            // Bypass the test's output capture, so that the skip is visible.
             let words = format!("SKIPPED: networks that are cut, as none can be made: {why}\n");
             std::io::stderr().write_all(words.as_bytes()).unwrap();
             return None;
@@ -89,7 +88,7 @@ impl Layout {
     }
 }
 
-/// Whether networks can be made here; else why not. Tried once.
+/// Checks whether network namespaces can be created here. The result is cached.
 fn can_be_made() -> Result<(), String> {
     static TRIED: OnceLock<Result<(), String>> = OnceLock::new();
     let try_out = || {
@@ -103,35 +102,34 @@ fn can_be_made() -> Result<(), String> {
 }
 
 impl Network {
-    /// For so many nodes.
     fn new(nodes: usize, link: Option<Link>) -> Self {
         let mut namespaces = Namespaces { relay: None, number: Number::claim(), nodes };
         namespaces.make(link);
         Self(Arc::new(namespaces))
     }
 
-    /// From now on nothing that `from` sends reaches `to`. It is lost on arrival: who sends it
-    /// learns nothing of that.
+    /// Drops all packets from `from` to `to`. They are dropped on arrival, so the sender gets no
+    /// error.
     #[track_caller]
     pub(crate) fn mute(&self, from: &str, to: &str) {
         let from = self.0.address(number_of(from)).ip();
         self.0.filter(to, &format!("-A INPUT -s {from} -j DROP"));
     }
 
-    /// From now on two nodes hear nothing of each other.
+    /// Drops all packets between two nodes, in both directions.
     #[track_caller]
     pub(crate) fn cut(&self, one: &str, other: &str) {
         self.mute(one, other);
         self.mute(other, one);
     }
 
-    /// From now on a node and all other nodes hear nothing of each other. The tests still reach it.
+    /// Cuts a node off from all other nodes. The test process can still reach it.
     #[track_caller]
     pub(crate) fn isolate(&self, node: &str) {
         self.0.others(node).iter().for_each(|other| self.cut(node, other));
     }
 
-    /// From now on this share of the packets from a node to the others and from them is lost.
+    /// Drops this fraction of the packets between a node and the others, in both directions.
     #[track_caller]
     pub(crate) fn lose(&self, node: &str, share: f64) {
         let lost = |from: &str, to: &str| {
@@ -145,7 +143,8 @@ impl Network {
         }
     }
 
-    /// Ends all of that. Each fault must have hit something, else nothing was tried.
+    /// Removes all faults. Asserts that each dropped at least one packet; otherwise it tested
+    /// nothing.
     #[track_caller]
     pub(crate) fn heal(&self) {
         for node in self.0.names() {
@@ -171,8 +170,8 @@ impl Launch for Network {
 }
 
 impl Namespaces {
-    /// The bridge is in a namespace of its own too: what filters this machine has for its own
-    /// bridges, as Docker's, must not see ours.
+    /// Creates the network. The bridge has its own namespace too, so that the host's bridge
+    /// filters, such as Docker's, do not apply to it.
     #[track_caller]
     fn make(&mut self, link: Option<Link>) {
         let (outside, bridge) = (self.number.name(), self.space("bridge"));
@@ -218,7 +217,7 @@ impl Namespaces {
         SocketAddr::from((self.host(u8::try_from(11 + node).unwrap()), PORT))
     }
 
-    /// Of the networks that are set aside for tests of network devices (RFC 2544).
+    /// An address in the range reserved for network benchmarks (RFC 2544).
     fn host(&self, host: u8) -> Ipv4Addr {
         Ipv4Addr::new(198, 19, self.number.get(), host)
     }
@@ -229,7 +228,7 @@ impl Namespaces {
     }
 }
 
-/// Nodes are called as the harness calls them.
+/// The harness's name for a node index.
 fn name_of(node: usize) -> String {
     format!("node{}", node + 1)
 }

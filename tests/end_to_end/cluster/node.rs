@@ -1,4 +1,4 @@
-//! One node as a process: its configuration, its lives, its signals, its log.
+//! A node's process: its configuration, restarts, signals and log.
 
 use crate::node_logs;
 use rustix::process::{Pid, Signal, kill_process};
@@ -15,15 +15,15 @@ pub(crate) struct Node {
     pub(crate) address: SocketAddr,
     /// The node's folder: `node.toml`, `data`, `log`.
     pub(crate) folder: PathBuf,
-    /// Variables of its next life.
+    /// Environment variables for its next start.
     pub(crate) variables: BTreeMap<String, String>,
-    /// What it stores.
+    /// The data folder.
     data: PathBuf,
     child: Option<Child>,
     frozen: bool,
-    /// Whether it is asked what it sees of the cluster.
+    /// Whether the harness queries it for the state of the cluster.
     pub(crate) believed: bool,
-    /// The length of the log when its present life began.
+    /// The length of the log when the current incarnation started.
     began_at: usize,
 }
 
@@ -34,18 +34,18 @@ impl Node {
         Self { name, address, folder, variables, data, child, frozen, believed, began_at }
     }
 
-    /// What it stores.
+    /// The data folder.
     pub(crate) fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Lets it store elsewhere from its next life on.
+    /// Uses another data folder from the next start on.
     pub(crate) fn move_data(&mut self, data: &Path) {
         data.clone_into(&mut self.data);
         self.variables.insert("WALLABY_NODE_DATA".to_owned(), data.display().to_string());
     }
 
-    /// Starts `command` as this node, with more arguments.
+    /// Starts `command` as this node, with extra arguments.
     #[track_caller]
     pub(crate) fn start(&mut self, mut command: Command, arguments: &[&str]) {
         assert!(self.child.is_none(), "{} runs already", self.name);
@@ -67,12 +67,11 @@ impl Node {
         self.child.is_some()
     }
 
-    /// Whether it runs: it is there and not frozen.
+    /// Whether it has a process that is not frozen.
     pub(crate) fn runs(&self) -> bool {
         self.is_there() && !self.frozen
     }
 
-    /// The number of its process.
     pub(crate) fn process(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
@@ -98,17 +97,17 @@ impl Node {
         kill_process(id, signal).unwrap_or_else(|error| panic!("{}: {error}", self.name));
     }
 
-    /// How its process has ended, if it has.
+    /// The exit status, if the process has exited. Reaps it.
     pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().unwrap()?;
         (self.child, self.frozen) = (None, false);
         Some(status)
     }
 
-    /// Ends it at once: no handler runs. Also one that is frozen.
+    /// Kills the process with SIGKILL, even if it is frozen.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
+            // It may already have exited.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -126,12 +125,12 @@ impl Node {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// What it has said in its present life, or in the last one.
+    /// The log of the current or latest incarnation.
     pub(crate) fn log_of_this_life(&self) -> String {
         node_logs::without_debug(self.full_log().get(self.began_at..).unwrap_or_default())
     }
 
-    /// The end of its log, under a headline.
+    /// The last lines of the log, with a heading.
     pub(crate) fn tail(&self) -> String {
         node_logs::tail(&format!("{} ({})", self.name, self.address), &self.full_log())
     }
@@ -143,7 +142,7 @@ impl Drop for Node {
     }
 }
 
-/// How a process ended, in words.
+/// Describes an exit status.
 pub(crate) fn ending(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),

@@ -1,4 +1,4 @@
-//! A unit that takes its process down each time.
+//! A poison unit, which crashes its process on every attempt.
 
 use super::evidence::Allowed;
 use super::harness::Layout;
@@ -7,7 +7,7 @@ use super::waiting::{await_some, holds};
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::StudyPhase;
 
-/// How long sixteen deaths and returns may take.
+/// The timeout for sixteen crashes and restarts.
 const MANY_LIVES: Duration = Duration::from_secs(180);
 
 #[test]

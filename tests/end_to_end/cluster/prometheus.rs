@@ -1,4 +1,4 @@
-//! A real Prometheus reads the metrics of nodes, on both ports.
+//! A real Prometheus scrapes a node's metrics on both of its ports.
 
 use super::harness::Layout;
 use super::launch::free_address;
@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use wallaby_actors::cluster::api_types::StudyPhase;
 
-/// Whether Debian's package is there; a word, past the test runner, that the test is skipped if not.
+/// Whether Prometheus is installed. If not, prints a skip notice that bypasses the output capture.
 fn is_installed() -> bool {
     let version = |program| Command::new(program).arg("--version").output().is_ok();
     let installed = version("prometheus") && version("promtool");
@@ -23,7 +23,7 @@ fn is_installed() -> bool {
     installed
 }
 
-/// The body of an answer to a plain HTTP request.
+/// Sends a plain HTTP GET and returns the response body.
 fn get(address: SocketAddr, path: &str) -> Result<String, String> {
     let ask = || -> std::io::Result<String> {
         let mut stream = TcpStream::connect(address)?;
@@ -39,7 +39,7 @@ fn get(address: SocketAddr, path: &str) -> Result<String, String> {
     Ok(body.to_owned())
 }
 
-/// A program that is ended with the test.
+/// A child process that is killed on drop.
 struct Ended(Child);
 
 impl Drop for Ended {
@@ -102,7 +102,7 @@ fn a_prometheus_reads_the_metrics_of_a_node_with_and_without_encryption() {
         let units = found.iter().filter(|of| value(of) >= Some(3.0)).count();
         holds(units == 2, || answer.to_string())
     });
-    // What the dashboard for Grafana asks.
+    // Every query of the Grafana dashboard must return data.
     let board: Json = serde_json::from_str(include_str!("../../../docker/grafana.json")).unwrap();
     let panels = board["panels"].as_array().unwrap();
     let asked = panels.iter().map(|panel| panel["targets"][0]["expr"].as_str().unwrap());

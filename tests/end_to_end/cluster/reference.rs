@@ -1,15 +1,14 @@
-//! The study of a test, and what it comes to in one process that nobody disturbs.
+//! A test's study, and its baseline result from a fault-free single-process run.
 
 use crate::run_record::RunRecord;
 use crate::sandbox::Sandbox;
 use std::path::Path;
 use wallaby::wallaby_core::study::Study;
 
-/// The digits example with a small budget: `trials` × `epochs` × (`partitions` + a validation)
-/// units of a few milliseconds each. How long they take is for the nodes' faults to say.
+/// The digits example with a small budget: `trials` × `epochs` × (`partitions` + 1 validation)
+/// units of a few milliseconds each. Tests slow them down with the `delay` fault.
 #[derive(Debug, Clone)]
 pub(crate) struct Plot {
-    /// The study's name.
     pub(crate) name: &'static str,
     pub(crate) trials: u32,
     pub(crate) epochs: u32,
@@ -23,7 +22,7 @@ impl Default for Plot {
 }
 
 impl Plot {
-    /// The study file, with its data beside it, as `NAME.toml` in the sandbox.
+    /// Writes the study file as `NAME.toml` into the sandbox, with its data.
     pub(crate) fn write(&self, sandbox: &Sandbox) {
         let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
         let text = std::fs::read_to_string(examples.join("digits.toml")).unwrap();
@@ -46,7 +45,7 @@ impl Plot {
         [format!("{}.toml", self.name)].into_iter().chain(settings.into_iter().flatten()).collect()
     }
 
-    /// The study at the end of an undisturbed run of one process.
+    /// Runs the study in a single process without faults, and returns its final state.
     pub(crate) fn undisturbed(&self) -> Study {
         let sandbox = Sandbox::new();
         self.write(&sandbox);

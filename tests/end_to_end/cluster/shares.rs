@@ -1,4 +1,4 @@
-//! Two studies at once.
+//! Fair sharing of slots between two studies.
 
 use super::evidence::Allowed;
 use super::harness::Layout;
@@ -8,7 +8,7 @@ use super::waiting::{DEADLINE, await_some, holds};
 #[test]
 fn two_studies_share_the_slots_by_their_priorities() {
     let mut cluster = Layout { slots: 2, ..Layout::voters(2 + 1, "delay:120") }.start();
-    // Far from over when the urgent one comes, also on a machine that is slow to bring it.
+    // Long enough to still be running when the urgent study arrives, even on a slow machine.
     let humble = Plot { name: "humble", epochs: 12, ..Plot::default() };
     let urgent = Plot { name: "urgent", epochs: 4, ..Plot::default() };
     cluster.submit(&humble, &["--priority", "10"]);

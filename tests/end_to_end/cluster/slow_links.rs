@@ -1,5 +1,5 @@
-//! Studies progress on slow links and slow disks. On an idle machine these also cost no leader, and
-//! no node is taken for dead.
+//! Studies make progress on slow links and slow disks. On an idle machine these also cause no
+//! elections and no false failure detections.
 
 use super::harness::{Cluster, Layout};
 use super::measure::tell;
@@ -28,7 +28,7 @@ impl Cluster {
     }
 }
 
-/// Submits an endless study, and waits until it has committed so many units.
+/// Submits an endless study, and waits until it has committed `units` units.
 fn progresses(cluster: &Cluster, units: u64) -> u64 {
     let plot = Plot::default();
     cluster.submit(&plot, &ENDLESS);

@@ -1,4 +1,4 @@
-//! A node that is much slower than the others.
+//! A straggler: one node that is much slower than the others.
 
 use super::checker::Checked;
 use super::harness::Layout;
@@ -10,14 +10,13 @@ use wallaby::wallaby_core::ids::NodeId;
 use wallaby::wallaby_core::record::{Commit, Entry, Record};
 use wallaby_actors::cluster::api_types::StudyPhase;
 
-/// The most that a study may take of the time that the fast nodes would need for all of it, never
-/// idle: 1.5 on a quiet machine. The slow node at its share, a third of the units, would take 6.7 times
-/// as long as they.
+/// The maximum ratio of a study's duration to the ideal duration on the fast nodes alone. It is 1.5
+/// on an idle machine, and would be 6.7 if the slow node ran its third of the units.
 const STRETCH_MAX: f64 = 3.0;
 
-/// What the records tell of the speed of a study.
+/// Timing statistics from a study's records.
 struct Pace {
-    /// How many units each node did, and how long they took in the mean.
+    /// Each node's number of units and their mean duration in milliseconds.
     nodes: BTreeMap<NodeId, (usize, f64)>,
     /// From the first start to the last result.
     took_millis: f64,
@@ -71,7 +70,7 @@ fn a_node_ten_times_slower_than_the_others_does_little_and_holds_nobody_up() {
         pace.nodes.iter().filter(|(node, _)| **node != slow).map(|(_, told)| *told).collect();
     assert_eq!(fast.len(), 2, "{:?}", pace.nodes);
     let fast_millis = fast.iter().map(|(_, mean)| mean).sum::<f64>() / 2.0;
-    // What a busy machine adds, it adds to all.
+    // Load on the machine slows all nodes alike.
     assert!(slow_millis > 3.0 * fast_millis, "it is slow: {:?}", pace.nodes);
     assert!(fast.iter().all(|(units, _)| slow_units * 2 < *units), "{:?}", pace.nodes);
     let units = slow_units + fast.iter().map(|(units, _)| units).sum::<usize>();

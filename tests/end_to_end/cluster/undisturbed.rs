@@ -1,4 +1,4 @@
-//! A cluster that nobody hurts does nothing twice; and what lost nodes leave behind is collected.
+//! A fault-free cluster repeats no work, and the garbage left by lost nodes is collected.
 
 use super::evidence::Allowed;
 use super::harness::{Layout, SECRET};

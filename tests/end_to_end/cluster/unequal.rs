@@ -1,5 +1,5 @@
-//! Nodes that are broken, slow, frozen, of another CPU or without slots, under users' programs and
-//! built-in models.
+//! Heterogeneous clusters: nodes that are broken, slow, frozen, have another CPU or have no slots,
+//! running users' programs and built-in models.
 
 use super::harness::{Cluster, Layout};
 use super::launch::{Launch, Loopback};
@@ -15,7 +15,8 @@ use wallaby_actors::cluster::api_types::{NodeState, StudyPhase};
 
 const QEMU: &str = "qemu-x86_64-static";
 
-/// Nodes that run programs, which see their node's name as `$NODE` and a common folder as `$SHARED`.
+/// Starts nodes that can run programs. These see their node's name as `$NODE` and a shared folder
+/// as `$SHARED`.
 fn for_programs(mut cluster: Cluster) -> Cluster {
     cluster.set_variable("WALLABY_NODE_PYTHON", "/usr/bin/python3");
     cluster.set_variable("WALLABY_NODE_USER", &rustix::process::geteuid().as_raw().to_string());
@@ -130,7 +131,7 @@ fn a_program_that_another_node_took_over_is_stopped_when_its_node_thaws() {
     assert_eq!(cluster.await_phase("script", StudyPhase::Ended, DEADLINE).trials_failed, 0);
 }
 
-/// The first node has an older CPU.
+/// Runs the first node under QEMU with an older CPU.
 struct Emulated(Loopback);
 
 impl Launch for Emulated {

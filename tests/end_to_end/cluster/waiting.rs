@@ -1,14 +1,13 @@
-//! Waits for conditions, each with a bound and with words for what was seen instead.
+//! Polling for conditions, with a timeout and a description of the last observed state.
 
 use std::time::{Duration, Instant};
 
-/// Between two looks at a condition that nobody announces.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// How long a cluster may take to come to something. Far more than it needs on a busy machine.
+/// The default timeout for cluster conditions; generous even for a loaded machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Looks until there is something, and gives it back. `look` says what it sees instead.
+/// Polls `look` until it returns `Ok`. On timeout, panics with its last error.
 #[track_caller]
 pub(crate) fn await_some<T>(
     what: &str,
@@ -27,7 +26,7 @@ pub(crate) fn await_some<T>(
     }
 }
 
-/// `Ok` if it holds, else what is seen instead.
+/// `Ok` if the condition holds; otherwise a description of the observed state.
 pub(crate) fn holds(condition: bool, seen: impl FnOnce() -> String) -> Result<(), String> {
     if condition { Ok(()) } else { Err(seen()) }
 }

@@ -1,4 +1,4 @@
-//! The mistakes, one after the other: each made in a sandbox of its own, as a person makes it.
+//! The error cases. Each is reproduced in its own sandbox, as a user would cause it.
 
 use super::Mistake;
 use crate::process::Finished;
@@ -7,7 +7,7 @@ use crate::small_disk::SmallDisk;
 use std::fs;
 use std::net::TcpListener;
 
-/// In the order of a person's way: study file, data, run folder, commands.
+/// In the order in which a user meets them: study file, data, run folder, commands.
 pub(super) const MISTAKES: &[Mistake] = &[
     edited("A misspelt key", |study| study.replace("epochs = 3", "epoch = 3")),
     edited("A value of the wrong type", |study| study.replace("trials = 6", "trials = \"six\"")),
@@ -146,7 +146,7 @@ pub(super) const MISTAKES: &[Mistake] = &[
         command: "node --config new/cluster.toml --listen 127.0.0.1:17711",
         scene: Scene::Other(|sandbox, command| {
             call(sandbox, "cluster init new").expect(0);
-            // If it is another's already, it is in use all the same.
+            // If binding fails, the port is in use anyway.
             let _taken = TcpListener::bind("127.0.0.1:17711");
             Some(call(sandbox, command))
         }),
@@ -163,22 +163,22 @@ pub(super) const MISTAKES: &[Mistake] = &[
     },
 ];
 
-/// A cluster at a port where nobody listens, with a secret of this text, 32 times.
+/// A cluster configuration with a closed port, whose secret is `secret` repeated 32 times.
 const fn with_secret(title: &'static str, command: &'static str, secret: &'static str) -> Mistake {
     Mistake { title, command, scene: Scene::Cluster(secret) }
 }
 
-/// The study in the sandbox, edited.
+/// Runs the sandbox's study after editing its file.
 const fn edited(title: &'static str, edit: fn(&str) -> String) -> Mistake {
     Mistake { title, command: "run study.toml", scene: Scene::Study(edit) }
 }
 
-/// Other data.
+/// Runs the sandbox's study on other data.
 const fn with_data(title: &'static str, data: fn() -> Vec<u8>) -> Mistake {
     Mistake { title, command: "run study.toml", scene: Scene::Data(data) }
 }
 
-/// Nothing but the command.
+/// Runs the command without any set-up.
 const fn plain(title: &'static str, command: &'static str) -> Mistake {
     Mistake { title, command, scene: Scene::Command }
 }
@@ -188,21 +188,22 @@ const fn after_a_run(title: &'static str, command: &'static str) -> Mistake {
     Mistake { title, command, scene: Scene::Run(|_| ()) }
 }
 
-/// Where a mistake is made.
+/// The set-up for an error case.
 pub(super) enum Scene {
     Study(fn(&str) -> String),
     Data(fn() -> Vec<u8>),
     Command,
-    /// After a run, and something more.
+    /// A finished run, followed by this step.
     Run(fn(&Sandbox)),
-    /// A folder `here` with a cluster's configuration and a secret of this text, 32 times.
+    /// A folder `here` with a cluster configuration, whose secret is this text repeated 32 times.
     Cluster(&'static str),
-    /// Whatever it takes; `None` if it is not possible here.
+    /// A custom set-up that also runs the command. Returns `None` if this machine does not support
+    /// it.
     Other(fn(&Sandbox, &str) -> Option<Finished>),
 }
 
 impl Scene {
-    /// Makes the mistake.
+    /// Performs the set-up and runs the command.
     pub(super) fn play(&self, sandbox: &Sandbox, command: &str) -> Option<Finished> {
         match self {
             Scene::Study(edit) => {
@@ -234,7 +235,7 @@ fn call(sandbox: &Sandbox, command: &str) -> Finished {
     sandbox.wallaby(&arguments).finish()
 }
 
-/// On a disk that nobody may write to: permissions do not stop the super-user.
+/// Uses a read-only mount, because file permissions do not stop root.
 fn locked(sandbox: &Sandbox, command: &str) -> Option<Finished> {
     let folder = sandbox.path("locked");
     fs::create_dir(&folder).unwrap();

@@ -1,4 +1,4 @@
-//! Recorded values and kept files are the ones that the program meant.
+//! The recorded metrics and retained files are those that the program intended.
 
 use super::*;
 use serde_json::json;

@@ -27,7 +27,7 @@ fn start(sandbox: &Sandbox, node: u32, more: &[&str]) -> Process {
     sandbox.wallaby(&[&["node", "--config", &config], more].concat()).start()
 }
 
-/// Waits until the nodes are alive and one of them leads.
+/// Waits until `count` nodes are alive and there is a leader.
 fn await_nodes(sandbox: &Sandbox, count: usize) {
     await_some("a leader and all nodes", DEADLINE, || {
         let nodes = sandbox.wallaby(&["nodes", "--cluster", "cluster"]).finish();

@@ -1,14 +1,15 @@
-//! What is kept lies on two nodes, data on as many as it was placed on, and nothing else is left.
+//! Blob invariants: retained checkpoints have two replicas, data is fully replicated, and nothing
+//! else remains.
 
 use super::{Evidence, Expected};
 use std::collections::BTreeSet;
 use wallaby::wallaby_core::ids::Digest;
 use wallaby::wallaby_core::study::Study;
 
-/// How many nodes should have a checkpoint that is kept.
+/// The required number of replicas of a retained checkpoint.
 const COPIES: usize = 2;
 
-/// How many blobs nobody needs.
+/// Checks replication, and returns the number of unreferenced blobs.
 pub(super) fn check(
     evidence: &Evidence,
     expected: &Expected<'_>,
@@ -41,7 +42,7 @@ pub(super) fn check(
         lies(manifest.validation.digest, expected.copies, format!("{name}: the validation rows"));
     }
     for entries in evidence.studies.values() {
-        // From these trials would go on with a larger budget.
+        // Trials would resume from these blobs if the budget were extended.
         let study = Study::replay(entries).ok();
         needed.extend(study.into_iter().flat_map(|study| study.blobs()));
     }

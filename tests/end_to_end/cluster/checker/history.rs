@@ -1,5 +1,5 @@
-//! No unit is lost or committed twice: an account of the commits that is kept apart from the
-//! fold that the program itself makes, and compared with it.
+//! Exactly-once commits: no unit is lost or committed twice. Counts commits independently of the
+//! product's own replay, and compares the two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use wallaby::wallaby_core::ids::{Epoch, PartitionId, TrialId};
@@ -7,13 +7,13 @@ use wallaby::wallaby_core::record::{End, Entry, Record};
 use wallaby::wallaby_core::study::Study;
 use wallaby::wallaby_core::unit::Step;
 
-/// What the history of a study came to.
+/// The numbers of rolled-back and failed units in a study's history.
 pub(super) struct Told {
     pub(super) repeated: usize,
     pub(super) failures: usize,
 }
 
-/// The commits of a trial that count, in order, each with the number of its record.
+/// A trial's commits that have not been rolled back, in order, each with its record number.
 #[derive(Default)]
 struct Counted(Vec<(Epoch, Step, usize)>);
 
@@ -25,7 +25,7 @@ impl Counted {
         before
     }
 
-    /// Forgets what came after `visited` partitions of `epoch`; how much that was.
+    /// Discards the commits after `visited` partitions of `epoch`, and returns their number.
     fn roll_back(&mut self, epoch: Epoch, visited: u32) -> usize {
         let (mut seen, before) = (0, self.0.len());
         self.0.retain(|(e, step, _)| match step {

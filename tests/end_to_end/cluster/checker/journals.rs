@@ -1,5 +1,5 @@
-//! All journals tell the same story, some perhaps only its beginning, and it is the story that
-//! the nodes have told.
+//! Log matching: all journals agree, although some may be only a prefix, and they match the records
+//! that the nodes served.
 
 use super::Evidence;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ pub(super) fn check(evidence: &Evidence, wrong: &mut Vec<String>) {
         return;
     };
     for (node, records) in &evidence.journals {
-        // Records of no use may have been removed from one and not from the other yet.
+        // Compaction may have removed obsolete records from one journal but not yet from the other.
         let mut both = records.iter().filter_map(|(seq, theirs)| {
             let at = longest.binary_search_by_key(seq, |(seq, _)| *seq).ok()?;
             Some((seq.0, theirs, &longest[at].1))
@@ -49,7 +49,7 @@ pub(super) fn check(evidence: &Evidence, wrong: &mut Vec<String>) {
     }
 }
 
-/// The records of each study.
+/// Replays a journal and groups its records by study name.
 fn tell(records: &[Record]) -> Result<BTreeMap<String, Vec<Entry>>, String> {
     let mut catalog = Catalog::default();
     let mut entries: BTreeMap<_, Vec<Entry>> = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! The weights at the end are those of one undisturbed process, and so is the best trial.
+//! Determinism: the final weights and the best trial equal those of a fault-free single-process
+//! run.
 
 use std::collections::BTreeSet;
 use wallaby::wallaby_core::study::{Phase, Study};

@@ -1,10 +1,11 @@
-//! One leader a term, and results only of tries that a leader of the past or the present gave out.
+//! Election safety and fencing: one leader per term, and every result comes from an attempt that a
+//! past or present leader assigned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use wallaby::wallaby_core::ids::Term;
 use wallaby::wallaby_core::record::{Entry, Record};
 
-/// How many terms there were.
+/// Checks that no term has two leaders, and returns the number of terms.
 pub(super) fn check_terms(leaders: &[(String, u64)], wrong: &mut Vec<String>) -> usize {
     let mut terms: BTreeMap<u64, BTreeSet<&str>> = BTreeMap::new();
     for (node, term) in leaders {
@@ -16,7 +17,7 @@ pub(super) fn check_terms(leaders: &[(String, u64)], wrong: &mut Vec<String>) ->
     terms.len()
 }
 
-/// The terms of fences never lie in the future, and no try counts twice.
+/// Checks that no fence has a future term, and that no attempt is committed twice.
 pub(super) fn check_fences(entries: &[Entry], wrong: &mut Vec<String>) {
     let mut current = Term(0);
     let mut seen = BTreeMap::new();
@@ -40,7 +41,7 @@ pub(super) fn check_fences(entries: &[Entry], wrong: &mut Vec<String>) {
                     ));
                 }
             }
-            // The same result may count again, if its node still has it.
+            // After a rollback the same result may be committed again, if its node still has it.
             Record::TrialRolledBack { trial, .. } => seen.retain(|_, (_, of)| of != trial),
             _ => {}
         }

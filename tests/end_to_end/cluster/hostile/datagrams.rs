@@ -1,4 +1,4 @@
-//! Datagrams that are none of the cluster's, or were once.
+//! Malformed, forged and replayed gossip datagrams.
 
 use super::super::harness::Cluster;
 use super::super::launch::free_address;
@@ -10,14 +10,14 @@ use wallaby_links::gossip::seal::{Seal, Session};
 use wallaby_links::gossip::{Gossip, GossipArgs};
 use wallaby_links::secret::Secret;
 
-/// How often one and the same datagram is sent.
+/// How often each datagram is replayed.
 const REPEATS: usize = 200;
 
 fn from_anywhere() -> UdpSocket {
     UdpSocket::bind("127.0.0.1:0").unwrap()
 }
 
-/// Of all lengths up to the longest there is; half of them begin like ours.
+/// Sends random datagrams of many lengths, up to 65,000 bytes. Half have the gossip magic prefix.
 pub(super) fn garbage(node: SocketAddr, count: usize) {
     let socket = from_anywhere();
     let mut noise = blake3::Hasher::new().finalize_xof();
@@ -28,12 +28,13 @@ pub(super) fn garbage(node: SocketAddr, count: usize) {
         if number % 2 == 0 && length >= 3 {
             bytes[..3].copy_from_slice(b"WG\x01");
         }
-        // One that is refused is told to the socket with the next.
+        // A send can fail with the ICMP error of an earlier datagram.
         let _ = socket.send_to(&bytes, node);
     }
 }
 
-/// Datagrams of whoever has the secret: what is no gossip, and the same again and again.
+/// Sends datagrams sealed with the right key that are not gossip, one sealed with a wrong key, and
+/// replays.
 pub(super) fn forged_and_repeated(cluster: &Cluster) {
     let secret = Secret::read(&cluster.sandbox.path("cluster.secret")).unwrap();
     let seal = Seal::new(&secret.derive("gossip"));
@@ -54,7 +55,7 @@ pub(super) fn forged_and_repeated(cluster: &Cluster) {
     recorded(cluster, &secret);
 }
 
-/// What a member of this cluster sends, recorded where it looks for others, and played to all.
+/// Captures the datagrams that a member sends to its seed, and replays them to all nodes.
 fn recorded(cluster: &Cluster, secret: &Secret) {
     let seed = from_anywhere();
     seed.set_read_timeout(Some(DEADLINE)).unwrap();

@@ -1,4 +1,4 @@
-//! Somebody who has the secret and sends letters, or what should be letters.
+//! An authenticated peer that sends malformed actor frames and messages.
 
 use super::super::harness::Cluster;
 use super::super::waiting::{DEADLINE, await_some, holds};
@@ -18,14 +18,14 @@ use wallaby_links::tls::Identity;
 
 type Stream = TlsStream<tokio::net::TcpStream>;
 
-/// How long a node may take to end a session that is none.
+/// How long a node may take to close an invalid session.
 const ENDS: Duration = Duration::from_secs(40);
 
 pub(super) struct Insider {
     peers: Peers,
     post: Post,
     sessions: Sessions,
-    // Last: the others live in it.
+    // Declared last, because the other fields must be dropped before their runtime.
     runtime: Runtime,
 }
 
@@ -35,7 +35,7 @@ impl Insider {
         let runtime = Runtime::new().unwrap();
         let (peers, post, sessions) = runtime.block_on(async {
             let peers = Peers::new(Arc::new(Identity::new(&secret).unwrap()));
-            // Of two nodes that one dials whose name is the smaller.
+            // Of two nodes, the one with the smaller name dials.
             let name = "an-insider#1".to_owned();
             let (inbox, _) = mpsc::channel(1);
             let post = Post::start(&name, inbox).await.unwrap();
@@ -52,7 +52,7 @@ impl Insider {
         self.peers.dial_actors(&node.to_string(), DEADLINE).await.unwrap()
     }
 
-    /// Says these bytes on a connection, which the node then ends.
+    /// Sends these bytes on a new connection, and asserts that the node closes it.
     #[track_caller]
     fn ends_after(&self, node: SocketAddr, bytes: &[u8]) {
         self.runtime.block_on(async {
@@ -62,7 +62,7 @@ impl Insider {
         });
     }
 
-    /// Frames of the right form that hold nothing of sense.
+    /// Sends well-framed random bytes.
     #[track_caller]
     pub(super) fn frames_of_garbage(&self, node: SocketAddr) {
         for seed in 0..10 {
@@ -74,7 +74,7 @@ impl Insider {
         }
     }
 
-    /// Frames that announce more than a session takes.
+    /// Sends frames whose declared length exceeds the limit.
     #[track_caller]
     pub(super) fn frames_that_are_too_large(&self, node: SocketAddr) {
         for length in [3_u64 << 20, u64::from(u32::MAX), u64::MAX] {
@@ -83,7 +83,8 @@ impl Insider {
         }
     }
 
-    /// Connections that never become sessions: more than there may be, a byte at a time.
+    /// Opens more connections than the limit, each of which sends one byte and never completes the
+    /// handshake.
     #[track_caller]
     pub(super) fn sessions_that_say_nothing(&self, node: SocketAddr, count: usize) {
         self.runtime.block_on(async {
@@ -99,7 +100,7 @@ impl Insider {
         });
     }
 
-    /// Letters from a session as it should be that nobody can read.
+    /// Sends undecodable messages over a valid session.
     #[track_caller]
     pub(super) fn unreadable_letters(&self, to: &NodeInfo, count: usize) {
         let session = format!("{}#{}", to.name, to.boot);
@@ -109,7 +110,7 @@ impl Insider {
                 0 => vec![],
                 1 => vec![1; 100],
                 2 => vec![0xff; 10_000],
-                // An order with a list that has no end in sight.
+                // A leader message with an absurd list length.
                 _ => [&[1, 0, 1, 1][..], &[0xff; 9]].concat(),
             };
             await_some("a letter goes", DEADLINE, || {
@@ -130,7 +131,7 @@ impl Insider {
     }
 }
 
-/// The node closes the connection. What it said before is of no interest.
+/// Asserts that the node closes the connection without sending much.
 async fn ends(stream: &mut Stream) {
     let mut said = Vec::new();
     let read = tokio::time::timeout(ENDS, stream.read_to_end(&mut said)).await;

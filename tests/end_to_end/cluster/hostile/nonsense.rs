@@ -1,5 +1,5 @@
-//! Requests of whoever has the secret and has lost its wits: heads, paths, questions, studies and
-//! bodies that are refused, each with the status that says why.
+//! Malformed requests from an authenticated client: headers, paths, parameters, studies and bodies.
+//! Each must be rejected with the right status.
 
 use super::wire::Wire;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ fn refused(wire: &Wire, node: SocketAddr, line: &str, body: &[u8], statuses: &[u
     assert!(!answer.text.contains("secret_file"), "{start}: {}", answer.text);
 }
 
-/// Heads that HTTP, or this protocol of it, does not know.
+/// Request heads that are invalid in HTTP or in Wallaby's protocol.
 pub(super) fn heads(wire: &Wire, node: SocketAddr) {
     let line = "GET /v1/hello";
     let many: Vec<String> = (0..100).map(|number| format!("x-{number}: y")).collect();
@@ -48,7 +48,7 @@ pub(super) fn heads(wire: &Wire, node: SocketAddr) {
     }
 }
 
-/// Whatever a path may say, no file is reached but blobs by their digests.
+/// Path traversal: no path reaches a file other than a blob by its digest.
 pub(super) fn paths(wire: &Wire, node: SocketAddr) {
     let digits = "a".repeat(63);
     let names = [
@@ -95,7 +95,7 @@ pub(super) fn paths(wire: &Wire, node: SocketAddr) {
         let large = wire.ask_with(node, &line, &[&header], b"");
         assert!(matches!(large.status, 411 | 413 | 431), "{}", large.text);
     }
-    // A name that holds another address: passed on as it is, not as what it might also mean.
+    // A name with encoded slashes must be forwarded verbatim, not decoded into another route.
     refused(wire, node, "POST /v1/studies/digits%2Fcancel%3F/pause", b"", &[404]);
     refused(wire, node, "POST /v1/nodes/node1%2Fdrain%3F/drain", b"", &[404]);
     for name in ["a%20b", "a%0Ab", "%00", "%F0%9F%A6%98", "a%2Fb"] {
@@ -105,8 +105,8 @@ pub(super) fn paths(wire: &Wire, node: SocketAddr) {
     }
 }
 
-/// Questions that are none.
-/// `member` says which node is meant, and of which cluster.
+/// Invalid parameters, methods and bodies. `member` is the query string that identifies the target
+/// node and its cluster.
 pub(super) fn questions(wire: &Wire, node: SocketAddr, member: &str) {
     refused(wire, node, "GET /v1/studies/digits/records?from=-1", b"", &[400]);
     refused(wire, node, "GET /v1/studies/digits/records?from=x&wait=y", b"", &[400]);
@@ -142,7 +142,7 @@ pub(super) fn questions(wire: &Wire, node: SocketAddr, member: &str) {
     refused(wire, node, &format!("POST /v1/raft/explode?{member}"), b"", &[404]);
 }
 
-/// Descriptions of studies that are no such, or of studies that nobody could run.
+/// Study definitions that are undecodable or invalid.
 pub(super) fn studies(wire: &Wire, node: SocketAddr) {
     let line = "POST /v1/studies";
     refused(wire, node, line, b"", &[400]);
@@ -176,7 +176,7 @@ pub(super) fn studies(wire: &Wire, node: SocketAddr) {
     refused(wire, node, "POST /v1/studies?priority=0", &unknown_data, &[400]);
 }
 
-/// A study whose data nobody has.
+/// A valid study whose data no node has.
 fn creation() -> Creation {
     let blob = |name: &str| Blob { digest: Digest::of(name.as_bytes()), rows: 1, bytes: 1 };
     let spec = Spec::new("nonsense", Space::default(), 1, 1);
@@ -198,7 +198,7 @@ fn creation() -> Creation {
     }
 }
 
-/// A study whose model has a list of a list of a list …
+/// An encoded study whose model has a list nested millions of levels deep.
 fn lists_without_end() -> Vec<u8> {
     let mut bytes = postcard::to_stdvec(&("nonsense", 1_u64, "mlp")).unwrap();
     // A map of one parameter.
@@ -207,7 +207,7 @@ fn lists_without_end() -> Vec<u8> {
     bytes
 }
 
-/// Bodies that are longer than their route takes.
+/// Bodies that exceed their route's size limit.
 pub(super) fn bodies(wire: &Wire, node: SocketAddr, member: &str) {
     let small = vec![b'x'; (4 << 20) + 1];
     refused(wire, node, "PUT /v1/studies/digits/priority", &small, &[413]);
@@ -216,6 +216,6 @@ pub(super) fn bodies(wire: &Wire, node: SocketAddr, member: &str) {
     refused(wire, node, "POST /v1/studies/plan", &large, &[413]);
     let huge = vec![b'x'; (64 << 20) + 1];
     refused(wire, node, &format!("POST /v1/raft/append?{member}"), &huge, &[413]);
-    // Nobody reads a body here: the answer does not wait for it.
+    // An unknown route responds without waiting for the body.
     refused(wire, node, "POST /v1/nowhere", &large, &[404]);
 }

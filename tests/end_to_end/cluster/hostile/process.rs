@@ -1,10 +1,10 @@
-//! What a node's process has taken and said: its memory, its log, its sockets.
+//! A node's resource usage: memory, log lines and sockets.
 
 use super::super::harness::Cluster;
 use std::collections::BTreeSet;
 use std::fs;
 
-/// A node before something is done to it.
+/// A node's memory and warning count before the bad input.
 pub(super) struct Watched {
     name: String,
     process: u32,
@@ -13,7 +13,7 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    /// All nodes of a cluster.
+    /// Takes the baseline of every node.
     pub(super) fn all(cluster: &Cluster) -> Vec<Self> {
         let nodes = cluster.nodes().iter();
         let watched = nodes.map(|node| {
@@ -24,8 +24,8 @@ impl Watched {
         watched.collect()
     }
 
-    /// The node never had more memory than so much above what it had, and has complained no more
-    /// often than this.
+    /// Asserts that the node's peak memory grew by at most `bytes`, that it logged at most `lines`
+    /// new warnings, and that it did not panic.
     #[track_caller]
     pub(super) fn grew_at_most(&self, cluster: &Cluster, bytes: u64, lines: usize) {
         let peak = memory(self.process, "VmHWM:");
@@ -63,7 +63,7 @@ pub(super) fn udp_ports(process: u32) -> BTreeSet<u16> {
     table.lines().skip(1).filter_map(port).collect()
 }
 
-/// The numbers of all sockets of a process.
+/// The inode numbers of a process's sockets.
 fn sockets(process: u32) -> BTreeSet<String> {
     let files = fs::read_dir(format!("/proc/{process}/fd")).unwrap().flatten();
     let targets = files.filter_map(|file| fs::read_link(file.path()).ok());

@@ -1,4 +1,4 @@
-//! Whoever does not have the secret, on the TCP port.
+//! Unauthenticated peers on the TCP port.
 
 use rcgen::{CertificateParams, KeyPair};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -11,18 +11,18 @@ use std::time::{Duration, Instant};
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::{ALPN_ACTORS, ALPN_HTTP, Identity};
 
-/// How long a node may take to close what it refuses.
+/// How long a node may take to close a rejected connection.
 const CLOSES: Duration = Duration::from_secs(30);
 
-/// The first bytes of a handshake: a record that promises 512 bytes.
+/// The start of a TLS ClientHello: a record header that declares 512 bytes.
 const HELLO: [u8; 9] = [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc];
 
-/// Connections that say nothing.
+/// Opens connections that send nothing.
 pub(super) fn silent(node: SocketAddr, count: usize) -> Vec<TcpStream> {
     (0..count).map(|_| TcpStream::connect(node).unwrap()).collect()
 }
 
-/// Connections that have begun a handshake.
+/// Opens connections that send only the first byte of a handshake.
 pub(super) fn dawdling(node: SocketAddr, count: usize) -> Vec<TcpStream> {
     let streams = silent(node, count);
     for mut stream in &streams {
@@ -31,7 +31,7 @@ pub(super) fn dawdling(node: SocketAddr, count: usize) -> Vec<TcpStream> {
     streams
 }
 
-/// Says one byte after the other on all of them, as slowly as takes so long.
+/// Sends a handshake prefix byte by byte on all streams, spread over `time` (slowloris).
 pub(super) fn drip(streams: &mut [TcpStream], time: Duration) {
     let pause = time / HELLO.len() as u32;
     for byte in HELLO {
@@ -43,7 +43,7 @@ pub(super) fn drip(streams: &mut [TcpStream], time: Duration) {
     }
 }
 
-/// The node closes all of them, having said nothing, or nothing but an alert.
+/// Asserts that the node closes every stream, after sending at most a TLS alert.
 #[track_caller]
 pub(super) fn all_are_closed(streams: Vec<TcpStream>) {
     let until = Instant::now() + CLOSES;
@@ -65,7 +65,7 @@ pub(super) fn all_are_closed(streams: Vec<TcpStream>) {
     }
 }
 
-/// What is no TLS, or no sound one.
+/// Sends data that is not TLS, or is malformed TLS.
 pub(super) fn garbage(node: SocketAddr) {
     let noise = |seed: u8, length: usize| {
         let mut bytes = vec![0; length];
@@ -89,7 +89,7 @@ pub(super) fn garbage(node: SocketAddr) {
     all_are_closed(streams.collect());
 }
 
-/// No certificate, one that signs itself, and one of another secret: for both protocols.
+/// Connects with no certificate, a self-signed one, and one of another cluster, for each protocol.
 pub(super) fn certificates(node: SocketAddr) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let other = Identity::new(&Secret::generate()).unwrap();
@@ -104,7 +104,8 @@ pub(super) fn certificates(node: SocketAddr) {
     runtime.block_on(refused(node, other.actors_connector()));
 }
 
-/// The handshake fails, or what comes after it: a client of TLS 1.3 is done before the server is.
+/// Asserts that the handshake or the first read fails: in TLS 1.3 the client finishes before the
+/// server.
 async fn refused(node: SocketAddr, connector: tokio_rustls::TlsConnector) {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let stream = tokio::net::TcpStream::connect(node).await.unwrap();
@@ -118,7 +119,7 @@ async fn refused(node: SocketAddr, connector: tokio_rustls::TlsConnector) {
 
 type Certificate = (CertificateDer<'static>, PrivatePkcs8KeyDer<'static>);
 
-/// With the name that the cluster's certificates have.
+/// A self-signed certificate with the name that the cluster's certificates have.
 fn self_signed() -> Certificate {
     let key = KeyPair::generate().unwrap();
     let params = CertificateParams::new(["node.wallaby".to_owned()]).unwrap();
@@ -126,7 +127,7 @@ fn self_signed() -> Certificate {
     (certificate.der().clone(), PrivatePkcs8KeyDer::from(key.serialize_der()))
 }
 
-/// A client that takes every server for the right one.
+/// A client configuration that does not verify the server.
 fn config(protocol: &[u8], certificate: Option<Certificate>) -> ClientConfig {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)

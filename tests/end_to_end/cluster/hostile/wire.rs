@@ -1,4 +1,4 @@
-//! HTTP by hand on a connection of whoever has the secret: also what no client would say.
+//! A raw HTTP client with the cluster's secret, which can also send malformed requests.
 
 use super::super::harness::Cluster;
 use std::net::SocketAddr;
@@ -11,7 +11,6 @@ use wallaby_links::tls::Identity;
 
 type Stream = TlsStream<tokio::net::TcpStream>;
 
-/// How long an answer may take.
 const ANSWER: Duration = Duration::from_secs(60);
 
 pub(super) struct Wire {
@@ -19,9 +18,8 @@ pub(super) struct Wire {
     identity: Identity,
 }
 
-/// What came of a question.
 pub(super) struct Answer {
-    /// Of the first answer; 0 if the node closed without one.
+    /// The status of the first response; 0 if the node closed the connection without one.
     pub(super) status: u16,
     pub(super) text: String,
 }
@@ -38,13 +36,13 @@ impl Wire {
         connector.connect(Identity::server_name(), stream).await.unwrap()
     }
 
-    /// Says these bytes and reads the whole answer, both at the same time.
+    /// Writes these bytes while concurrently reading the whole response.
     pub(super) fn raw(&self, node: SocketAddr, said: &[&[u8]]) -> Answer {
         let heard = self.runtime.block_on(async {
             let (mut read, mut write) = tokio::io::split(self.dial(node).await);
             let saying = async {
                 for bytes in said {
-                    // The node may have answered and closed before everything is said.
+                    // The node may respond and close before everything is written.
                     if write.write_all(bytes).await.is_err() {
                         break;
                     }
@@ -57,7 +55,7 @@ impl Wire {
             tokio::select! {
                 () = saying => {}
                 outcome = hearing => {
-                    // A reset is a close, if an answer came before it or none is needed.
+                    // Treat a connection reset as a close; the caller checks the response.
                     let _ = outcome.expect("the node answers or closes");
                 }
             }
@@ -68,13 +66,13 @@ impl Wire {
         Answer { status, text }
     }
 
-    /// Asks with a sound head and this body, whose true length is told.
+    /// Sends a well-formed request with this body and its correct length.
     pub(super) fn ask(&self, node: SocketAddr, line: &str, body: &[u8]) -> Answer {
         let length = format!("content-length: {}", body.len());
         self.ask_with(node, line, &[&length], body)
     }
 
-    /// Asks with these headers.
+    /// Sends a request with these headers.
     pub(super) fn ask_with(
         &self,
         node: SocketAddr,
@@ -88,13 +86,13 @@ impl Wire {
         self.raw(node, &[head.as_bytes(), body])
     }
 
-    /// Whether a node answers on a new connection.
+    /// Checks that a node responds on a new connection.
     pub(super) fn hello(&self, node: SocketAddr) -> Result<(), String> {
         let answer = self.ask(node, "GET /v1/hello", b"");
         if answer.status == 200 { Ok(()) } else { Err(answer.text) }
     }
 
-    /// Connections that have said half of a head.
+    /// Opens connections that have sent only half of a request head.
     pub(super) fn half_open(&self, node: SocketAddr, count: usize) -> Vec<Stream> {
         self.runtime.block_on(async {
             let mut streams = Vec::new();

@@ -1,5 +1,5 @@
-//! The number of a network, after which everything of it is named, so that it can be removed by
-//! whoever has the number: its owner, or after the owner's death the next one.
+//! Network ids. A network's link and namespaces are named after its id, so that the id's holder can
+//! remove them: the owner, or the next process if the owner died.
 
 use super::tools::run;
 use rustix::process::{Pid, Signal, kill_process};
@@ -7,19 +7,19 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::sync::Once;
 
-/// A number that no other living process has.
+/// A network id that no other live process holds.
 pub(super) struct Number {
     number: u8,
-    /// A name in the kernel: given back when the process ends, however it ends.
+    /// An abstract Unix socket as a lock: the kernel releases it however the process exits.
     _held: UnixListener,
 }
 
 impl Number {
-    /// Takes a free number.
+    /// Claims a free id.
     #[track_caller]
     pub(super) fn claim() -> Self {
         static SWEPT: Once = Once::new();
-        // What belonged to processes that were killed; what has an owner is left alone.
+        // Remove the leftovers of killed processes; networks with a live owner are not touched.
         SWEPT.call_once(|| left().into_iter().for_each(|number| drop(Self::take(number))));
         (0..=u8::MAX).find_map(Self::take).expect("some number is free")
     }
@@ -35,16 +35,16 @@ impl Number {
         self.number
     }
 
-    /// The name of the link to the network, and how the names of its namespaces begin.
+    /// The name of the host's link to the network, and the prefix of its namespace names.
     pub(super) fn name(&self) -> String {
         name(self.number)
     }
 
-    /// Removes everything with this number.
+    /// Removes the link and the namespaces with this id.
     fn clear(&self) {
         let mut troubles = Vec::new();
-        // Before the namespace of its other end: when that goes, the kernel removes the link a
-        // little later, perhaps between two commands here.
+        // Delete the link before its peer's namespace. Otherwise the kernel removes the link
+        // asynchronously, possibly between two of these commands.
         let link = self.name();
         if let Err(why) = run("ip", &format!("link del {link}")) {
             let still_there = run("ip", &format!("link show {link}")).is_ok();
@@ -55,7 +55,7 @@ impl Number {
             kill_all_in(&space);
             troubles.extend(run("ip", &format!("netns del {space}")).err());
         }
-        // It also runs while a test fails, which a second panic would hide.
+        // This also runs while a failed test unwinds, and a second panic would hide the first.
         assert!(troubles.is_empty() || std::thread::panicking(), "{troubles:#?}");
     }
 }
@@ -75,7 +75,7 @@ fn spaces() -> Vec<String> {
     listed.lines().filter_map(|line| Some(line.split_whitespace().next()?.to_owned())).collect()
 }
 
-/// The numbers of which there is anything.
+/// The ids that have a link or a namespace.
 fn left() -> Vec<u8> {
     let links = run("ip", "-o link show type veth").unwrap_or_default();
     let links = links.lines().filter_map(|line| line.split_whitespace().nth(1));
@@ -90,11 +90,11 @@ fn left() -> Vec<u8> {
     numbers
 }
 
-/// Ends the nodes that a killed test has left behind.
+/// Kills the nodes that a killed test left in a namespace.
 fn kill_all_in(space: &str) {
     let inside = run("ip", &format!("netns pids {space}")).unwrap_or_default();
     for process in inside.lines().filter_map(|line| Pid::from_raw(line.trim().parse().ok()?)) {
-        // It may be ending by itself.
+        // It may already have exited.
         let _ = kill_process(process, Signal::KILL);
     }
 }
@@ -112,7 +112,7 @@ mod tests {
         if can_be_made().is_err() {
             return;
         }
-        // Far from those that are claimed, and other processes that test this have others.
+        // Well above the ids that tests claim, and different for each test process.
         let number = 128 + (std::process::id() % 128) as u8;
         let space = format!("{}-left", name(number));
         run("ip", &format!("netns add {space}")).unwrap();

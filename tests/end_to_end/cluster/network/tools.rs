@@ -1,8 +1,8 @@
-//! `ip` and `iptables`, which root may use.
+//! Wrappers for `ip` and `iptables`, which need root.
 
 use std::process::Command;
 
-/// Whether both are there and may be used; else what is missing.
+/// Checks that both tools are installed and that this process is root.
 pub(super) fn are_there() -> Result<(), String> {
     if run("id", "-u")?.trim() != "0" {
         return Err("only root can make them".to_owned());
@@ -11,13 +11,13 @@ pub(super) fn are_there() -> Result<(), String> {
     run("iptables", "--version").map(drop)
 }
 
-/// What a command prints that must succeed; its arguments are words.
+/// Runs `ip` with whitespace-separated arguments, asserts success, and returns its output.
 #[track_caller]
 pub(super) fn ip(arguments: &str) -> String {
     run("ip", arguments).unwrap_or_else(|why| panic!("{why}"))
 }
 
-/// As [`ip`], in a namespace.
+/// Like [`ip`], in a namespace.
 #[track_caller]
 pub(super) fn ip_inside(space: &str, arguments: &str) -> String {
     ip(&format!("-n {space} {arguments}"))
@@ -26,11 +26,11 @@ pub(super) fn ip_inside(space: &str, arguments: &str) -> String {
 /// `iptables` in a namespace.
 #[track_caller]
 pub(super) fn iptables(space: &str, arguments: &str) -> String {
-    // One program at a time may hold the lock of all namespaces.
+    // All namespaces share one xtables lock, so wait for it.
     ip(&format!("netns exec {space} iptables -w 10 {arguments}"))
 }
 
-/// What a command prints, or what it complains of.
+/// Runs a command. Returns its standard output, or its standard error if it fails.
 pub(super) fn run(program: &str, arguments: &str) -> Result<String, String> {
     let mut command = Command::new(program);
     let ended = command.args(arguments.split_whitespace()).output();
