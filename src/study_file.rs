@@ -241,7 +241,8 @@ fn read_tree(text: &str, name: &str, report: &mut Report) -> Option<Table> {
 fn stated(root: &Table) -> BTreeSet<String> {
     let sections = root.keys().map(|section| vec![section.as_str()]);
     let keys = |path: Vec<&str>| {
-        let (table, prefix) = (overrides::inner(root, &path), path.join("."));
+        let table = overrides::inner(root, &path);
+        let prefix = path.join(".");
         table.into_iter().flatten().map(move |(key, _)| format!("{prefix}.{key}"))
     };
     sections.chain([vec!["search", "policy"]]).flat_map(keys).collect()

@@ -74,8 +74,8 @@ impl Server {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(refused)?;
         let port = listener.local_addr().map_err(refused)?.port();
         let runs = std::path::absolute(runs).map_err(|source| Error::file(runs, source))?;
-        let (guard, site) =
-            (Guard::own(port, Service::new(Some(runs), cluster, registry))?, Site::default());
+        let guard = Guard::own(port, Service::new(Some(runs), cluster, registry))?;
+        let site = Site::default();
         let streams = site.streams.clone();
         serve(listener, None, site, guard.clone())?;
         Ok(Self { guard, streams, has_browser: false })

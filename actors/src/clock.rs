@@ -44,7 +44,8 @@ mod tests {
     #[test]
     fn time_in_which_the_process_stood_still_does_not_count() {
         let mut clock = Clock::start();
-        let (start, began) = (clock.last, clock.advance(clock.last));
+        let start = clock.last;
+        let began = clock.advance(clock.last);
         assert_eq!(clock.advance(start + Duration::from_secs(1)).millis_since(began), 1000);
         assert_eq!(clock.advance(start + Duration::from_secs(3600)).millis_since(began), 1000);
         assert_eq!(clock.advance(start + Duration::from_secs(3601)).millis_since(began), 2000);

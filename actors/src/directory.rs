@@ -123,7 +123,8 @@ pub(crate) fn protocols_of(member: &Member) -> Option<Protocols> {
 
 /// The protocol version to use with a node: the oldest until its announcement arrives.
 fn agreed_with(listing: Option<&Listing>) -> u32 {
-    let (own, theirs) = (Protocols::own(), listing.and_then(|it| protocols_of(&it.member)));
+    let own = Protocols::own();
+    let theirs = listing.and_then(|it| protocols_of(&it.member));
     theirs.and_then(|theirs| own.agree(theirs)).unwrap_or(own.oldest)
 }
 
@@ -174,7 +175,8 @@ impl Directory {
                 };
                 if known.is_none_or(over) {
                     self.note_life(known, member);
-                    let (member, since) = (member.clone(), Instant::now());
+                    let member = member.clone();
+                    let since = Instant::now();
                     let listing = Listing { member, presence: Presence::Alive, since };
                     listings.insert(listing.member.name.clone(), listing);
                     listings.retain(|_, listing| !listing.is_forgotten());

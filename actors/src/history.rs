@@ -151,7 +151,10 @@ fn fold(records: &[Record], contents: &RwLock<Contents>) -> Result<(), HistoryEr
     let decode = |record: &Record| Ok((record.0, decode(record)?));
     let decoded = records.iter().map(decode).collect::<Result<Vec<_>, HistoryError>>()?;
     let mut contents = contents.write().unwrap_or_else(PoisonError::into_inner);
-    decoded.into_iter().try_for_each(|(seq, record)| contents.take(seq, record))
+    for (seq, record) in decoded {
+        contents.take(seq, record)?;
+    }
+    Ok(())
 }
 
 /// Applies the journal's changes. A full replay is built separately and swapped in, so that readers

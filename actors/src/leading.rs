@@ -51,7 +51,7 @@ impl Leading {
         let mut clearing = None;
         loop {
             let now = leadership.borrow_and_update().clone();
-            let wanted = Some(now.term).filter(|_| now.me);
+            let wanted = if now.me { Some(now.term) } else { None };
             let leads = self.lead.borrow_and_update().term();
             // Stop the old scheduler first: its late appends would follow the state that the next
             // one starts from.
@@ -94,7 +94,8 @@ impl Leading {
     /// Compacts the journal in a background task, because the voters may be slow to agree.
     fn clear(&self, term: Term, clearing: &mut Option<JoinHandle<()>>) {
         if clearing.as_ref().is_none_or(JoinHandle::is_finished) {
-            let (journal, history) = (self.journal.clone(), self.history.clone());
+            let journal = self.journal.clone();
+            let history = self.history.clone();
             *clearing = Some(tokio::spawn(async move { history.clear(&journal, term).await }));
         }
     }
@@ -129,7 +130,8 @@ impl Leading {
         // If the name is unchanged, keep its original timestamp.
         let known = self.history.read(|catalog| catalog.members().named(node).cloned());
         let known = known.filter(|known| known.name == self.name).map(|known| known.since);
-        let (name, at) = (self.name.clone(), known.unwrap_or_else(|| Clock::start().now()));
+        let name = self.name.clone();
+        let at = known.unwrap_or_else(|| Clock::start().now());
         let named = ClusterRecord::NodeNamed { node, name, at };
         let named = encode(&named, self.directory.record_format());
         let last = self.journal.append_in(term, vec![named]).await?;

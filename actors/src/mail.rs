@@ -51,8 +51,11 @@ pub(crate) struct Alone {
 impl Mail for Alone {
     fn send(&self, to: &Life, letter: &Letter) -> bool {
         let lead = self.lead.borrow().clone();
-        let supervisor = self.supervisor.get().filter(|_| self.reaches(to));
-        supervisor.is_some_and(|it| deliver(letter.clone(), self.me.clone(), it, &lead, self))
+        if !self.reaches(to) {
+            return false;
+        }
+        let Some(supervisor) = self.supervisor.get() else { return false };
+        deliver(letter.clone(), self.me.clone(), supervisor, &lead, self)
     }
 
     fn reaches(&self, to: &Life) -> bool {

@@ -99,7 +99,8 @@ impl Node {
         let (fail, failed) = mpsc::channel(1);
         let (told_lead, lead) = watch::channel(Lead::default());
         let life = Life::new(NAME, args.journal.term().0);
-        let (me, supervisor) = (life.clone(), OnceLock::new());
+        let me = life.clone();
+        let supervisor = OnceLock::new();
         let mail = Arc::new(Alone { me, supervisor, lead: lead.clone() });
         let directory = Directory::default();
         let assembly = Assembly::new(AssemblyArgs {
@@ -195,7 +196,9 @@ impl Studies {
     pub async fn submit(&self, creation: Creation) -> Result<StudyId, NodeError> {
         let name = creation.spec.name.clone();
         let question = |answer| {
-            let (creation, priority, held) = (Box::new(creation.clone()), PRIORITY, Vec::new());
+            let creation = Box::new(creation.clone());
+            let priority = PRIORITY;
+            let held = Vec::new();
             Question::Submit { creation, priority, held, answer }
         };
         let submitted = self.ask(question).await?;

@@ -106,7 +106,8 @@ impl Actor for Scheduler {
         } = args;
         let mut clock = Clock::start();
         let now = clock.now();
-        let (node, mut leadership) = (journal.node(), journal.leadership());
+        let node = journal.node();
+        let mut leadership = journal.leadership();
         leadership.mark_changed();
         let (mut leader, name) = history.read(|catalog| {
             let leader = Leader::new(catalog, term, numerics, replicas, now);
@@ -273,6 +274,8 @@ impl SchedulerState {
         let waiting = std::mem::take(&mut self.waiting);
         let (due, rest): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|(t, _)| *t <= ticket);
         self.waiting = rest;
-        due.into_iter().for_each(|(_, answer)| answer());
+        for (_, answer) in due {
+            answer();
+        }
     }
 }

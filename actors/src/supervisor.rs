@@ -229,7 +229,8 @@ impl SupervisorState {
         myself: &ActorRef<SupervisorMsg>,
         slot: SlotId,
     ) -> Result<(), ActorProcessingErr> {
-        let (notes, supervisor) = (self.args.notes.0.clone(), myself.clone());
+        let notes = self.args.notes.0.clone();
+        let supervisor = myself.clone();
         let args = TrainerArgs { slot: slot.index, notes, supervisor };
         let (trainer, _) = Actor::spawn_linked(None, Trainer, args, myself.get_cell()).await?;
         self.trainers.insert(slot, trainer);
@@ -329,11 +330,13 @@ impl SupervisorState {
         sources: &[NodeId],
     ) {
         let sources = self.args.directory.addresses(sources);
-        let (workbenches, exchange) = (self.args.workbenches.clone(), self.args.exchange.clone());
+        let workbenches = self.args.workbenches.clone();
+        let exchange = self.args.exchange.clone();
         let blobs = Arc::clone(&self.args.blobs);
         tokio::spawn(async move {
             let bench = workbenches.of(study).await.map_err(Failure::StorageBroken);
-            let outcome = match attempt.input.filter(|_| bench.is_ok()) {
+            let input = if bench.is_ok() { attempt.input } else { None };
+            let outcome = match input {
                 None => bench,
                 Some(state) => {
                     let fetched = exchange.fetch(state, &sources, false).await;
@@ -399,7 +402,8 @@ impl SupervisorState {
         durable: bool,
     ) {
         let sources = self.args.directory.addresses(sources);
-        let (exchange, blobs) = (self.args.exchange.clone(), Arc::clone(&self.args.blobs));
+        let exchange = self.args.exchange.clone();
+        let blobs = Arc::clone(&self.args.blobs);
         tokio::spawn(async move {
             let outcome = exchange.fetch(blob, &sources, durable).await;
             count_moved(&outcome, &COPIES, &COPY_BYTES);

@@ -60,8 +60,9 @@ impl Workbenches {
             return Ok(bench);
         }
         let creation = self.learn(study).await?;
-        let (make, blobs, source) =
-            (Arc::clone(&self.make), Arc::clone(&self.blobs), self.source());
+        let make = Arc::clone(&self.make);
+        let blobs = Arc::clone(&self.blobs);
+        let source = self.source();
         // Opening a device may take a while.
         let made = tokio::task::spawn_blocking(move || make(&creation, blobs, source)).await;
         let mut bench = made.map_err(|error| error.to_string())??;
@@ -122,8 +123,8 @@ impl Workbenches {
         let mut asking = JoinSet::new();
         for (address, peers) in self.directory.present().into_iter().zip(self.peers.iter().cycle())
         {
-            let (peers, path) =
-                (peers.clone(), format!("/v1/creations/{}?format={FORMAT}", study.0));
+            let peers = peers.clone();
+            let path = format!("/v1/creations/{}?format={FORMAT}", study.0);
             asking.spawn(async move {
                 let asked = peers.request(&address, Method::GET, &path, Bytes::new(), ANSWER);
                 let answer = asked.await.map_err(|error| error.to_string())?;
@@ -146,8 +147,9 @@ impl Workbenches {
 
     /// Restores data from any node that has it. Called on a trainer's thread, which may block.
     fn source(&self) -> Box<Source> {
-        let (exchange, directory, blobs) =
-            (self.exchange.clone(), self.directory.clone(), Arc::clone(&self.blobs));
+        let exchange = self.exchange.clone();
+        let directory = self.directory.clone();
+        let blobs = Arc::clone(&self.blobs);
         let runtime = Handle::current();
         Box::new(move |digest: Digest| {
             // Remove the corrupt copy first, or the fetch would consider the blob present.

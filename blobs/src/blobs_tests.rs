@@ -115,7 +115,8 @@ fn a_blob_that_is_there_is_not_written_again() {
     let store = store_in(&folder);
     let digest = store.put(bytes(1, 1000), false).unwrap();
     let written = || fs::metadata(store.files.path(&digest)).unwrap().modified().unwrap();
-    let (before, writes) = (written(), store.files.writes());
+    let before = written();
+    let writes = store.files.writes();
     store.put(bytes(1, 1000), false).unwrap();
     store.put(bytes(1, 1000), true).unwrap();
     assert_eq!((written(), store.files.writes()), (before, writes));

@@ -60,7 +60,9 @@ impl Chunks {
 
     pub(super) fn retain(&self, chunks: &[Chunk]) {
         let mut usage = self.usage();
-        chunks.iter().for_each(|chunk| usage.entry(chunk.digest).or_default().references += 1);
+        for chunk in chunks.iter() {
+            usage.entry(chunk.digest).or_default().references += 1;
+        }
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
@@ -74,15 +76,20 @@ impl Chunks {
     /// Retains the chunks of a stored checkpoint.
     pub(super) fn add_recipe(&self, chunks: &[Chunk]) {
         self.retain(chunks);
-        let (mut cache, mut usage) = (self.cache(), self.usage());
+        let mut cache = self.cache();
+        let mut usage = self.usage();
         cache.bytes_max = cache.bytes_max.max(2 * chunks.iter().map(|it| it.bytes).sum::<u64>());
-        chunks.iter().for_each(|chunk| usage.entry(chunk.digest).or_default().recipes += 1);
+        for chunk in chunks.iter() {
+            usage.entry(chunk.digest).or_default().recipes += 1;
+        }
     }
 
     /// Removes or caches the chunks that nothing else refers to.
     pub(super) fn release(&self, chunks: &[Chunk]) {
         let mut cache = self.cache();
-        cache.chunks.retain(|it| self.usage().get(&it.digest).is_some_and(|it| it.references == 0));
+        cache.chunks.retain(|chunk| {
+            self.usage().get(&chunk.digest).is_some_and(|usage| usage.references == 0)
+        });
         for chunk in chunks {
             let mut usage = self.usage();
             let Some(known) = usage.get_mut(&chunk.digest) else { continue };
@@ -137,7 +144,10 @@ impl Chunks {
 
     /// Removes the chunks that no recipe refers to, which a crash may leave.
     pub(super) fn sweep(&self) {
-        for file in self.files().filter(|_| self.is_owner) {
+        if !self.is_owner {
+            return;
+        }
+        for file in self.files() {
             let digest = file.file_name().to_str().and_then(Digest::from_hex);
             if digest.is_none_or(|digest| !self.usage().contains_key(&digest)) {
                 let _ = fs::remove_file(file.path());

@@ -72,7 +72,8 @@ impl Exchange {
     }
 
     fn with_patience(blobs: Arc<BlobStore>, peers: Option<Peers>, patience: Duration) -> Self {
-        let (limits, under_way) = (Limits::new(), Mutex::default());
+        let limits = Limits::new();
+        let under_way = Mutex::default();
         Self { inner: Arc::new(Inner { blobs, peers, limits, under_way, patience }) }
     }
 

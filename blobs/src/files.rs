@@ -208,7 +208,8 @@ impl Files {
 
     /// Syncs a stored blob and its folders to disk.
     pub(super) fn make_durable(&self, digest: &Digest) -> Result<(), BlobError> {
-        let (plain, recipe) = (self.path(digest), self.path_of_recipe(digest));
+        let plain = self.path(digest);
+        let recipe = self.path_of_recipe(digest);
         let path = if !plain.exists() && recipe.exists() { recipe } else { plain };
         let sync = |file: File| if path.is_symlink() { Ok(()) } else { file.sync_all() };
         let synced = File::open(&path).and_then(sync);

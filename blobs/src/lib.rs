@@ -135,7 +135,8 @@ impl BlobStore {
     pub fn put_file(self: &Arc<Self>, path: &Path, digest: Digest) -> Result<(), BlobError> {
         let read = |source| BlobError::Storage { path: path.to_owned(), source };
         let mut file = File::open(path).map_err(read)?;
-        let (mut blob, mut piece) = (self.begin_aside(digest)?, vec![0; 1 << 18]);
+        let mut blob = self.begin_aside(digest)?;
+        let mut piece = vec![0; 1 << 18];
         loop {
             match file.read(&mut piece).map_err(read)? {
                 0 => return blob.finish(true).map(drop),

@@ -39,7 +39,8 @@ impl BlobStore {
             source.read_to_end(&mut whole).map_err(unreadable)?;
             return self.put(whole, durable);
         }
-        let (mut pins, mut whole) = (Pins::new(&self.chunks, Vec::new()), blake3::Hasher::new());
+        let mut pins = Pins::new(&self.chunks, Vec::new());
+        let mut whole = blake3::Hasher::new();
         for cut in StreamCDC::new(source, CHUNK_BYTES_MIN, CHUNK_BYTES_MEAN, CHUNK_BYTES_MAX) {
             let data = cut.map_err(|error| unreadable(error.into()))?.data;
             let digest = Digest::of(&data);
@@ -107,7 +108,8 @@ impl BlobStore {
         target: &mut dyn Write,
         path: &Path,
     ) -> Result<u64, BlobError> {
-        let (mut hasher, mut buffer) = (blake3::Hasher::new(), vec![0; READ_BYTES]);
+        let mut hasher = blake3::Hasher::new();
+        let mut buffer = vec![0; READ_BYTES];
         loop {
             let length = match reader.read(&mut buffer) {
                 Ok(0) => break,

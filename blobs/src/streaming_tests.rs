@@ -66,7 +66,9 @@ fn a_linked_file_is_neither_copied_nor_removed_nor_followed_elsewhere() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().canonicalize().unwrap();
     let store = BlobStore::open(&root.join("blobs")).unwrap();
-    let (shard, secret, digest) = (root.join("shard"), root.join("secret"), Digest::of(b"rows"));
+    let shard = root.join("shard");
+    let secret = root.join("secret");
+    let digest = Digest::of(b"rows");
     fs::write(&shard, "rows").unwrap();
     store.link(&shard, digest).unwrap();
     assert_eq!((store.get(&digest).unwrap(), store.bytes_used().unwrap()), (b"rows".to_vec(), 0));

@@ -54,7 +54,8 @@ impl Unfinished {
     }
 
     fn new(store: Arc<BlobStore>, digest: Digest, path: PathBuf, exclusive: bool) -> Self {
-        let (hasher, kept) = (Box::new(blake3::Hasher::new()), exclusive);
+        let hasher = Box::new(blake3::Hasher::new());
+        let kept = exclusive;
         Self { store, digest, path, file: None, hasher, length: 0, exclusive, kept }
     }
 
@@ -131,7 +132,8 @@ impl Unfinished {
     /// `Mismatch` if the bytes have another digest, `Full` or `Storage`; the partial file is
     /// removed.
     pub fn finish(mut self, durable: bool) -> Result<u64, BlobError> {
-        let (expected, bytes) = (self.digest, self.length);
+        let expected = self.digest;
+        let bytes = self.length;
         let found = Digest(*self.hasher.finalize().as_bytes());
         if found != expected {
             self.discard();

@@ -149,7 +149,9 @@ fn a_full_disk_takes_back_what_was_left_unfinished() {
         unfinished.write(&vec![number; 1 << 20]).unwrap();
         unfinished
     };
-    (0..3).for_each(|number| drop(left(number)));
+    for number in 0..3 {
+        drop(left(number));
+    }
     let at_work = left(9);
     let digest = store.put(vec![5; 2 << 20], true).unwrap();
     assert_eq!(store.get(&digest).unwrap().len(), 2 << 20);

@@ -115,7 +115,9 @@ impl Test {
     fn collect_names<'a>(&'a self, names: &mut BTreeSet<&'a str>) {
         match self {
             Test::All(tests) | Test::Any(tests) => {
-                tests.iter().for_each(|test| test.collect_names(names));
+                for test in tests.iter() {
+                    test.collect_names(names);
+                }
             }
             Test::Compare(left, _, right) => {
                 left.collect_names(names);

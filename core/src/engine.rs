@@ -134,7 +134,8 @@ pub struct Engine {
 impl Engine {
     /// Takes over `study`, of which `recorded` records are durable, as the leader of `term`.
     pub fn new(study: Study, recorded: Seq, term: Term, numerics: Digest, now: Moment) -> Self {
-        let (spec, partitions) = (&study.creation.spec, study.partitions());
+        let spec = &study.creation.spec;
+        let partitions = study.partitions();
         let mut engine = Self {
             suggestions: Suggestions::of(&study),
             policy: policy(&spec.search),
@@ -180,7 +181,9 @@ impl Engine {
         // trainers time to report their running units.
         engine.record(Record::TermBegan { term, numerics });
         let active: Vec<TrialId> = engine.study.active().map(|trial| trial.id).collect();
-        active.into_iter().for_each(|trial| engine.make_ready(trial));
+        for trial in active {
+            engine.make_ready(trial);
+        }
         engine.decide_overdue();
         engine.flush();
         engine
@@ -209,7 +212,7 @@ impl Engine {
             [self.running.next_silent(), self.full.next(), self.pause_ends, self.timeouts.next()];
         let open = self.is_open().then(|| {
             let nodes = !self.view.is_empty();
-            let missing = self.under_way.next_missing().filter(|_| nodes);
+            let missing = if nodes { self.under_way.next_missing() } else { None };
             [
                 self.residents.awaited_until.or(self.planner.wake_at()),
                 missing,
@@ -314,12 +317,16 @@ impl Engine {
         self.resting = false;
         self.stalled = None;
         self.progressed = self.now;
-        self.full.take().into_iter().for_each(|node| self.reopen(node));
+        for node in self.full.take() {
+            self.reopen(node);
+        }
         self.exclusions.probe_now(None);
         self.planner.restart(self.now);
         if matches!(self.study.phase, Phase::Paused(_)) {
             self.record(Record::StudyResumed);
-            self.under_way.trials().for_each(|trial| self.planner.remove(trial));
+            for trial in self.under_way.trials() {
+                self.planner.remove(trial);
+            }
             self.confirmations.ready.clear();
             self.under_way.all_wait_for(self.records.newest());
         }
@@ -329,9 +336,11 @@ impl Engine {
     fn record(&mut self, record: Record) {
         let entry = Entry { at: self.now, record };
         self.audit(|auditor| auditor.observe_entry(&entry));
-        let (pinned, outranked) = (self.pinned(), self.may_be_outranked(&entry.record));
+        let pinned = self.pinned();
+        let outranked = self.may_be_outranked(&entry.record);
         self.study.apply(&entry).expect("the engine decides only what fits the study");
-        let (study, view) = (&self.study, &self.view);
+        let study = &self.study;
+        let view = &self.view;
         let changes = matches!(
             entry.record,
             Record::UnitCommitted(Commit { unit: Unit { step: Step::Validate, .. }, .. })

@@ -57,7 +57,8 @@ fn go_on(slot: SlotId, unit: Unit, fence: Fence, input: Digest, source: u64) -> 
 }
 
 fn start_of(attempt: Try, source: Option<NodeId>) -> Command {
-    let (config, closes_epoch) = (Default::default(), false);
+    let config = Default::default();
+    let closes_epoch = false;
     Command::StartUnit(Start { attempt, source, config, closes_epoch, epochs: None, history: None })
 }
 
@@ -91,7 +92,8 @@ fn failed(attempt: Try, failure: Failure) -> Record {
 /// The record of an attempt that was lost while `stayed` other nodes survived.
 fn lost(attempt: Try, stayed: u32) -> Record {
     let Try { unit, fence, slot, .. } = attempt;
-    let (failure, others) = (Failure::TrainerLost, Others { stayed, lost: 0 });
+    let failure = Failure::TrainerLost;
+    let others = Others { stayed, lost: 0 };
     Record::UnitFailed { annotations: None, unit, fence, slot, failure, others }
 }
 

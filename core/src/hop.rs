@@ -115,7 +115,9 @@ pub struct Planner {
 impl Planner {
     /// A planner for trials that visit `partitions` partitions in this order.
     pub fn new(order: Order, partitions: u32) -> Self {
-        let (ready, slots, arrivals) = (Ready::new(order), Slots::default(), Arrivals::default());
+        let ready = Ready::new(order);
+        let slots = Slots::default();
+        let arrivals = Arrivals::default();
         let incoming = BTreeMap::new();
         Self { order, partitions, incoming, ready, slots, arrivals, deferred_too: true }
     }
@@ -208,7 +210,9 @@ impl Planner {
     pub fn next(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
         self.line_up(situation);
         if situation.deferred_too && !self.deferred_too {
-            self.ready.deferred().into_iter().for_each(|trial| self.show_to_slots(trial));
+            for trial in self.ready.deferred() {
+                self.show_to_slots(trial);
+            }
         }
         self.deferred_too = situation.deferred_too;
         self.slots.wake(situation.now, situation.contended);
@@ -289,7 +293,9 @@ impl Planner {
             return;
         }
         let steps = waiting.candidate.steps.iter().take(COMPARED_MAX);
-        steps.for_each(|step| self.slots.look_for(*step));
+        for step in steps {
+            self.slots.look_for(*step);
+        }
     }
 
     fn assign(&mut self, trial: TrialId, slot: SlotId, situation: &Situation<'_>) -> Assignment {

@@ -21,7 +21,8 @@ fn ranked_view(holdings: &[&[(u32, u32)]]) -> View {
     let mut view = View::default();
     for (node, held) in (1..).zip(holdings) {
         let partitions = held.iter().map(|(partition, rank)| (PartitionId(*partition), *rank));
-        let (partitions, validation) = (partitions.collect(), true);
+        let partitions = partitions.collect();
+        let validation = true;
         view.join(NodeId(node), 1, Offer { slots: 1, partitions, validation });
     }
     view
@@ -31,8 +32,12 @@ fn ranked_view(holdings: &[&[(u32, u32)]]) -> View {
 fn candidate(trial: u32, partition: u32) -> Candidate {
     let steps = vec![Step::Train(PartitionId(partition))];
     let since = URGENT + 1 + u64::from(trial);
-    let (trial, place, copies) = (TrialId(trial), None, BTreeSet::new());
-    let (chosen, cost, remaining) = (false, 100.0, 1000.0);
+    let trial = TrialId(trial);
+    let place = None;
+    let copies = BTreeSet::new();
+    let chosen = false;
+    let cost = 100.0;
+    let remaining = 1000.0;
     Candidate { trial, steps, place, copies, since, chosen, cost, remaining }
 }
 
@@ -63,7 +68,8 @@ struct Problem<'a> {
 impl Problem<'_> {
     /// Everything that the planner assigns at once.
     fn solve(self, order: Order) -> Vec<Assignment> {
-        let (view, slowness) = (self.view, &self.slowness);
+        let view = self.view;
+        let slowness = &self.slowness;
         let now = |now| Situation { view, slowness, now, contended: false, deferred_too: true };
         let mut planner = Planner::new(order, 4);
         for (slot, millis) in self.busy {
@@ -259,7 +265,8 @@ fn a_detour_to_a_slow_node_must_be_worth_its_slowness() {
     let view = replicated();
     let busy = [(slot(1, 0), 500.0), (slot(3, 0), 500.0)];
     let plan = |slowness: f64| {
-        let (slowness, candidates) = ([(NodeId(2), slowness)].into(), vec![candidate(0, 0)]);
+        let slowness = [(NodeId(2), slowness)].into();
+        let candidates = vec![candidate(0, 0)];
         Problem { view: &view, busy: &busy, idle: &[], slowness, candidates }.solve(Order::Rotation)
     };
     assert_eq!(plan(3.0), []);
@@ -372,7 +379,8 @@ fn validation_runs_where_the_trial_is() {
 /// milliseconds, and goes to node 2 next. Returns the assignment of another trial that becomes
 /// ready now.
 fn beside_an_arrival(elapsed: u64, other: Candidate) -> Option<Assignment> {
-    let (view, slowness) = (view(&[&[0], &[1], &[2]]), BTreeMap::new());
+    let view = view(&[&[0], &[1], &[2]]);
+    let slowness = BTreeMap::new();
     let now = |now| Situation {
         view: &view,
         slowness: &slowness,
@@ -381,7 +389,9 @@ fn beside_an_arrival(elapsed: u64, other: Candidate) -> Option<Assignment> {
         deferred_too: true,
     };
     let mut planner = Planner::new(Order::Free, 3);
-    [1, 2, 3].iter().for_each(|node| planner.node_changed(NodeId(*node), Moment(0), &now(0)));
+    for node in [1, 2, 3].iter() {
+        planner.node_changed(NodeId(*node), Moment(0), &now(0));
+    }
     planner.occupy(slot(3, 0), 900.0, Moment(0));
     planner.add(free(5, &[0, 1], 9.0));
     assert_eq!(planner.next(&now(0)).map(|it| it.slot), Some(slot(1, 0)));
@@ -420,7 +430,8 @@ fn a_slot_that_waits_says_when_it_will_have_waited_for_long_enough() {
 
 #[test]
 fn trials_that_are_put_off_start_when_they_may() {
-    let (view, slowness) = (view(&[&[0]]), BTreeMap::new());
+    let view = view(&[&[0]]);
+    let slowness = BTreeMap::new();
     let now = |deferred_too| Situation {
         view: &view,
         slowness: &slowness,

@@ -201,7 +201,8 @@ mod tests {
             Digest(bytes)
         };
         for (at, byte) in (0..32).flat_map(|at| [0, 7, 8, 255].map(|byte| (at, byte))) {
-            let (one, other) = (digest(at, byte), digest(31 - at, 200));
+            let one = digest(at, byte);
+            let other = digest(31 - at, 200);
             assert_eq!(one.cmp(&other), one.0.cmp(&other.0), "{one} {other}");
         }
     }

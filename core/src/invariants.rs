@@ -135,7 +135,8 @@ impl Auditor {
                 self.accounts.open(*trial, seq);
             }
             Record::UnitCommitted(commit) => {
-                let (partitions, unit) = (self.partitions, commit.unit);
+                let partitions = self.partitions;
+                let unit = commit.unit;
                 let commit = |account: &mut Account| account.commit(commit, partitions, seq);
                 self.running.supersede(unit.trial);
                 self.accounts.change(unit.trial, 1, commit)?;
@@ -187,7 +188,8 @@ impl Auditor {
         let unit = attempt.unit;
         self.check_place(attempt)?;
         require(7, !self.standing_still, || format!("{unit} starts while the study stands still"))?;
-        let (durable, nodes) = (self.durable, &self.nodes);
+        let durable = self.durable;
+        let nodes = &self.nodes;
         let account = self.accounts.get(unit.trial).ok_or_else(|| Violation {
             number: 7,
             detail: format!("{unit} starts, but the trial is not running"),
@@ -211,7 +213,8 @@ impl Auditor {
 
     /// Invariants 2, 3 and 4.
     fn check_place(&self, attempt: &Try) -> Result<(), Violation> {
-        let (slot, unit) = (attempt.slot, attempt.unit);
+        let slot = attempt.slot;
+        let unit = attempt.unit;
         let twins = self.running.of(unit.trial);
         let fits = match twins[..] {
             [] => true,

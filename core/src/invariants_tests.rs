@@ -57,7 +57,8 @@ impl Watch {
     fn start(&mut self, slot: SlotId, unit: Unit, from: Option<(Digest, u64)>) -> &mut Self {
         let attempt = attempt(slot, unit, ANY, from.map(|(state, _)| state));
         let source = from.map(|(_, node)| NodeId(node));
-        let (config, closes_epoch) = (Default::default(), false);
+        let config = Default::default();
+        let closes_epoch = false;
         let start = Start { attempt, source, config, closes_epoch, epochs: None, history: None };
         let outcome = self.auditor.observe_command(&Command::StartUnit(start));
         self.note(outcome)
@@ -152,7 +153,8 @@ fn invariant_3_a_slot_runs_one_unit_at_a_time() {
 
 #[test]
 fn invariant_3_a_slot_is_idle_again_when_its_unit_is_over() {
-    let (unit, next) = (train(0, 1, 0), train(1, 1, 1));
+    let unit = train(0, 1, 0);
+    let next = train(1, 1, 1);
     let running = attempt(slot(1, 0), unit, ANY, None);
     let over = |event: Event| {
         let mut watch = Watch::new();

@@ -27,7 +27,9 @@ fn table(direction: Direction, trials: &[&[f64]]) -> Study {
 fn decide(kind: PolicyKind, study: &Study, trial: u32, epoch: u32) -> Decision {
     let mut search = study.creation.spec.search.clone();
     (search.policy, search.inputs) = (kind, Inputs::Arrived);
-    let (trial, epoch, trials) = (TrialId(trial), Epoch(epoch), study.trials.len() as u32);
+    let trial = TrialId(trial);
+    let epoch = Epoch(epoch);
+    let trials = study.trials.len() as u32;
     let decision = policy(&search).decide(&Boundary { study, trial, epoch, trials });
     decision.expect("what has arrived is enough")
 }
@@ -172,7 +174,8 @@ fn the_median_rule_compares_running_means() {
 #[test]
 fn the_median_rule_waits_for_its_epochs_and_for_enough_others() {
     let kind = PolicyKind::Median { grace_epochs: 2, min_trials: 2 };
-    let (good, bad): (&[f64], &[f64]) = (&[0.1, 0.1, 0.1], &[0.9, 0.9]);
+    let good: &[f64] = &[0.1, 0.1, 0.1];
+    let bad: &[f64] = &[0.9, 0.9];
     let minimize = Direction::Minimize;
     assert_eq!(verdict(kind, minimize, &[good, good, &bad[..1]]), Decision::Continue, "grace");
     assert_eq!(verdict(kind, minimize, &[good, bad]), Decision::Continue, "too few");

@@ -158,7 +158,8 @@ impl World<'_> {
 
     /// Validation takes no time.
     fn start(&mut self, start: &Start) {
-        let (attempt, unit) = (start.attempt, start.attempt.unit);
+        let attempt = start.attempt;
+        let unit = start.attempt.unit;
         let (millis, metrics, state) = match unit.step {
             Step::Train(_) => {
                 let made = Digest::of(format!("{unit} {:?}", attempt.input).as_bytes());

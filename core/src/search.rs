@@ -23,7 +23,7 @@ mod spread;
 mod tpe;
 
 use crate::models::Models;
-use crate::random::Random as Dice;
+use crate::random::Random as Rng;
 use crate::seed::Seed;
 use crate::space::{Point, Space};
 use crate::spec::SamplerKind;
@@ -81,7 +81,7 @@ pub trait Sampler: Send + Sync {
 
 impl Ask<'_> {
     /// This trial's RNG for a named purpose.
-    pub fn dice(&self, purpose: &str) -> Dice {
+    pub fn dice(&self, purpose: &str) -> Rng {
         Seed::of_trial_number(self.seed, self.trial).child(purpose).into()
     }
 

@@ -15,7 +15,8 @@ fn space() -> Space {
 }
 
 fn propose(kind: SamplerKind, space: &Space, seed: u64, trial: u32) -> Option<Config> {
-    let (history, models) = (&History::new(), &Models::default());
+    let history = &History::new();
+    let models = &Models::default();
     sampler(kind).propose(&Ask { space, models, history, seed, trial, planned: 100 })
 }
 
@@ -69,10 +70,12 @@ fn the_grid_visits_every_combination_once() {
 fn random_parameters_of_equal_range_are_independent() {
     let unit = Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points: None };
     let space = Space::from([("a", unit.clone()), ("b", unit)]);
-    let (mut product, mut sum) = (0.0, 0.0);
+    let mut product = 0.0;
+    let mut sum = 0.0;
     for trial in 0..2000 {
         let config = propose(SamplerKind::Random, &space, 3, trial).unwrap();
-        let (a, b) = (config["a"].as_f64().unwrap() - 0.5, config["b"].as_f64().unwrap() - 0.5);
+        let a = config["a"].as_f64().unwrap() - 0.5;
+        let b = config["b"].as_f64().unwrap() - 0.5;
         product += a * b / 2000.0;
         sum += a / 2000.0;
     }
@@ -84,9 +87,10 @@ fn random_parameters_of_equal_range_are_independent() {
 fn adding_a_parameter_leaves_random_values_of_the_others_alone() {
     let mut larger = space();
     larger.domains.insert("another".to_owned(), Domain::Choice(vec![Value::Int(1)]));
-    let (small, large) =
-        (propose(SamplerKind::Random, &space(), 2, 4), propose(SamplerKind::Random, &larger, 2, 4));
-    let (small, mut large) = (small.unwrap(), large.unwrap());
+    let small = propose(SamplerKind::Random, &space(), 2, 4);
+    let large = propose(SamplerKind::Random, &larger, 2, 4);
+    let small = small.unwrap();
+    let mut large = large.unwrap();
     large.remove("another");
     assert_eq!(small, large);
 }

@@ -15,7 +15,7 @@ fn history(seed: u64) -> Outcome {
 fn three_hundred_clusters_keep_every_promise() {
     let outcomes: Vec<Outcome> = (0..300).map(history).collect();
     let sum = |count: fn(&Outcome) -> u64| outcomes.iter().map(count).sum::<u64>();
-    assert!(sum(|o| o.faults) > 2_000, "the weather was too good");
+    assert!(sum(|o| o.faults) > 2_000, "too few faults were injected");
     assert!(sum(|o| o.elections) > 200 && sum(|o| o.rollbacks) > 20);
     assert!(sum(|o| o.duplicates) > 1_000 && sum(|o| o.lost) > 1_000);
     assert!(sum(|o| o.moved) > 5_000 && sum(|o| o.released) > 5_000);
@@ -83,7 +83,9 @@ fn trials_that_take_their_nodes_down_end_after_few_deaths_and_no_others_do() {
     for slots in [1, 2, 4] {
         let mut scenario = calm(14, 2);
         scenario.studies[0].bad_trials = true;
-        scenario.machines.iter_mut().for_each(|machine| machine.slots = slots);
+        for machine in scenario.machines.iter_mut() {
+            machine.slots = slots;
+        }
         let crashes = (0..10).map(|seed| history_of(seed, &scenario).crashes);
         // Two of the fourteen trials do it.
         let most = crashes.max().unwrap_or_default();
@@ -96,7 +98,9 @@ fn a_trial_that_takes_its_nodes_down_is_found_among_kills_too() {
     let kills = Kills { every_millis: 20_000, until_millis: 10 * MINUTE, away_millis: 5_000 };
     let mut scenario = Scenario { kills: Some(kills), ..calm(7, 3) };
     scenario.studies[0].bad_trials = true;
-    (0..10).for_each(|seed| assert!(history_of(seed, &scenario).crashes >= 4));
+    for seed in 0..10 {
+        assert!(history_of(seed, &scenario).crashes >= 4);
+    }
 }
 
 #[test]
@@ -184,10 +188,13 @@ fn without_faults_programs_repeat_no_epoch_even_on_unequal_nodes_beside_another_
         Median { grace_epochs: 1, min_trials: 2 },
     ] {
         let mut scenario = calm(4, 2);
-        scenario.machines.iter_mut().for_each(|machine| machine.slots = 3);
+        for machine in scenario.machines.iter_mut() {
+            machine.slots = 3;
+        }
         // Programs leave a node that is twice as slow, at the cost of a restart.
         scenario.machines[0].slowness = 1.5;
-        let (other, program) = (scenario.studies[0].clone(), Some(Default::default()));
+        let other = scenario.studies[0].clone();
+        let program = Some(Default::default());
         scenario.studies.push(StudyPlan {
             trials: 24,
             epochs: 20,

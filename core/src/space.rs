@@ -87,7 +87,9 @@ impl Space {
     pub fn leave_out(&self, config: &mut Config) {
         let absent = self.conditions.keys().filter(|name| !self.is_there(name, config));
         let absent: Vec<&String> = absent.collect();
-        absent.into_iter().for_each(|name| drop(config.remove(name)));
+        for name in absent {
+            drop(config.remove(name));
+        }
     }
 
     /// Whether a parameter's conditions hold, and those of its parents. Conditions must be acyclic,

@@ -84,7 +84,9 @@ pub(crate) fn proposed(trial: u32) -> Record {
 
 /// A commit from slot 1.0 in term 1.
 pub(crate) fn committed(unit: Unit, state: Digest, loss: f64) -> Record {
-    let (fence, slot, started) = (fence(1, 1), slot(1, 0), Moment(0));
+    let fence = fence(1, 1);
+    let slot = slot(1, 0);
+    let started = Moment(0);
     Record::UnitCommitted(Commit {
         unit,
         fence,

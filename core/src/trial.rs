@@ -318,7 +318,8 @@ impl Trial {
             self.compute_millis = 0;
             self.reopen();
         } else {
-            let (config, definition) = (std::mem::take(&mut self.config), self.definition.take());
+            let config = std::mem::take(&mut self.config);
+            let definition = self.definition.take();
             *self = Self { failed: self.failed, definition, ..Self::new(self.id, config) };
             self.settle_config();
         }

@@ -54,7 +54,8 @@ impl Trouble {
 
     /// Whether this many consecutive losses are too unlikely to be chance.
     pub(crate) fn is_no_accident(&self) -> bool {
-        let (stayed, lost) = (f64::from(self.others.stayed), f64::from(self.others.lost));
+        let stayed = f64::from(self.others.stayed);
+        let lost = f64::from(self.others.lost);
         // Laplace's rule of succession: the probability that a node is lost in such a period.
         let likely = (lost + 1.0) / (lost + stayed + 2.0);
         let losses = i32::try_from(self.losses).unwrap_or(i32::MAX);

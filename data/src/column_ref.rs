@@ -71,7 +71,8 @@ pub(crate) fn listed(names: &[&str]) -> String {
     if names.len() <= SHOWN {
         return names.join(", ");
     }
-    let (first, last) = (&names[..SHOWN - 1], names[names.len() - 1]);
+    let first = &names[..SHOWN - 1];
+    let last = names[names.len() - 1];
     format!("{}, … {last} ({} columns)", first.join(", "), names.len())
 }
 

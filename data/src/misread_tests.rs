@@ -31,7 +31,8 @@ fn predict_as(
     state: impl Fn(&mut Source, &mut Stated),
 ) -> Result<Unlabelled, String> {
     let folder = Folder::with(&[("new.csv", text.as_bytes())]);
-    let (mut source, mut stated) = (folder.source("new.csv"), Stated::default());
+    let mut source = folder.source("new.csv");
+    let mut stated = Stated::default();
     state(&mut source, &mut stated);
     source
         .read_unlabelled_with(&stated, &plan.transform, &plan.problem, &[])
@@ -228,9 +229,9 @@ fn numbered_folders_are_classes_and_camera_files_are_images() {
     let mut motion_photo = include_bytes!("../tests/grey.jpg").to_vec();
     motion_photo.extend(b"video\xff\xda");
     let folder = Folder::with(&[("p/10/m.jfif", &motion_photo)]);
-    (0..29).for_each(|n| {
+    for n in 0..29 {
         folder.write(&format!("p/{}/_DSC{n}.PNG", [10, 20, 50][n % 3]), &png(8, 8, &[n as u8]))
-    });
+    }
     let plan = plan_in(&folder, "p", |spec| spec.target = None);
     assert_eq!((plan.rows().iter().sum::<usize>(), plan.problem.outputs()), (30, 3));
 }
@@ -291,7 +292,9 @@ fn the_keys_that_date_messages_advise_work() {
 #[test]
 fn a_version_1_transform_ignores_alpha_as_it_did() {
     let folder = Folder::with(&[]);
-    (0..20).for_each(|n| folder.write(&format!("p/{}/{n}.png", n % 2), &png(1, 1, &[n as u8, 0])));
+    for n in 0..20 {
+        folder.write(&format!("p/{}/{n}.png", n % 2), &png(1, 1, &[n as u8, 0]));
+    }
     let mut plan = plan_in(&folder, "p", |spec| spec.target = None);
     let pixels = |plan: &DataPlan| {
         folder
@@ -368,7 +371,8 @@ fn preambles_and_footers_of_any_width_are_skipped() {
 #[test]
 fn json_rows_must_agree_on_the_case_of_a_key() {
     let plan = plan(&sales(), |_| ());
-    let (lower, upper) = ("{\"region\":\"north\",\"x\":1}\n", "{\"region\":\"north\",\"X\":1}\n");
+    let lower = "{\"region\":\"north\",\"x\":1}\n";
+    let upper = "{\"region\":\"north\",\"X\":1}\n";
     assert_eq!(predict(&plan, upper).unwrap().rows, predict(&plan, lower).unwrap().rows);
     assert!(
         predict(&plan, &[lower, upper].concat()).unwrap_err().contains("has both \"x\" and \"X\"")

@@ -137,7 +137,8 @@ fn length(width: Width, counts: [usize; 3]) -> Option<usize> {
 /// on disk.
 pub(crate) fn is_whole(partition: &Partition, counts: [usize; 3]) -> bool {
     let Some(length) = length(partition.width, counts) else { return false };
-    let (steps, starts) = (partition.steps, &partition.starts);
+    let steps = partition.steps;
+    let starts = &partition.starts;
     let fits = |start: &i32| usize::try_from(*start).is_ok_and(|start| start + steps <= length);
     match starts.len() {
         0 => steps == 1 && partition.rows() == length,

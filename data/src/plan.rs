@@ -167,7 +167,9 @@ pub(crate) fn put_last(
         [_, last] if last == positive => Ok(()),
         [first, _] if first == positive => {
             labels.reverse();
-            classes.iter_mut().filter(|class| **class != NO_LABEL).for_each(|class| *class ^= 1);
+            for class in classes.iter_mut().filter(|class| **class != NO_LABEL) {
+                *class ^= 1;
+            }
             Ok(())
         }
         _ => {

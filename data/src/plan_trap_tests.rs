@@ -19,7 +19,7 @@ fn read(plan: &DataPlan, folder: &Path, name: &str, text: &str) -> Result<Unlabe
 
 fn told(text: &str, change: impl Fn(&mut DataSpec)) -> String {
     let (plan, folder) = plan_of(text, change);
-    let told = plan.err().expect("a mistake").to_string();
+    let told = plan.err().expect("planning fails").to_string();
     told.replace(&format!("{}/", folder.path().display()), "")
 }
 
@@ -85,7 +85,8 @@ fn one_odd_cell_does_not_take_a_column_from_the_others() {
 #[test]
 fn what_is_said_of_some_dates_leaves_the_others_as_they_are() {
     let text = table("ordered,paid,shipped,y", 100, |row| {
-        let (day, month) = (1 + row % 12, 1 + row % 11);
+        let day = 1 + row % 12;
+        let month = 1 + row % 11;
         let paid = if row % 3 == 0 { "13.02.2021" } else { "2021-03-14" };
         format!("{day:02}/{month:02}/2021,{paid},2021/{month:02}/{:02},{}", 1 + row % 28, row % 2)
     });
@@ -238,7 +239,8 @@ fn labels_that_differ_by_a_capital_letter_and_copies_of_the_data_are_remarked() 
 #[test]
 fn each_column_has_its_own_order_of_day_and_month() {
     let text = table("here,there,y", 100, |row| {
-        let (day, month) = (1 + row % 28, 1 + row % 11);
+        let day = 1 + row % 28;
+        let month = 1 + row % 11;
         format!("{day:02}/{month:02}/2021,{month:02}/{day:02}/2021,{}", row % 2)
     });
     let (plan, _folder) = plan_of(&text, |_| ());

@@ -115,13 +115,14 @@ impl Schema {
         }
         wanted.extend(kept.iter().map(|(name, _)| name.clone()));
         let schema = Self { columns: inputs, targets: Vec::new(), weight: None };
-        let (mut partition, mut rows) = (writer::header(&schema), 0);
+        let mut partition = writer::header(&schema);
+        let mut rows = 0;
         table.read(&wanted, |place, cells| {
             let (own, others) = cells.split_at(schema.columns.len());
             writer::row(&mut partition, &Value::Null, own, &schema, place)?;
-            kept.iter_mut()
-                .zip(others)
-                .for_each(|((_, texts), cell)| texts.push(cell.text().into_owned()));
+            for ((_, texts), cell) in kept.iter_mut().zip(others) {
+                texts.push(cell.text().into_owned());
+            }
             rows += 1;
             Ok(())
         })?;

@@ -93,7 +93,8 @@ impl Places {
 
     /// `sales.csv:12`, or `sales.parquet, row 12`.
     pub(crate) fn name(&self, row: usize) -> String {
-        let (path, number) = (&self.path, self.numbers[row]);
+        let path = &self.path;
+        let number = self.numbers[row];
         match &self.unit {
             PlaceUnit::Line => format!("{path}:{number}"),
             PlaceUnit::Row => format!("{path}, row {number}"),
@@ -123,7 +124,9 @@ impl Cells {
         }
         let mut texts = Texts::default();
         let text = |number: &Option<i128>| number.map_or_else(String::new, |it| it.to_string());
-        numbers.iter().for_each(|number| texts.push(&text(number)));
+        for number in numbers.iter() {
+            texts.push(&text(number));
+        }
         Cells::Texts(texts)
     }
 }
@@ -191,7 +194,9 @@ mod tests {
     #[test]
     fn texts_come_back_in_order_and_trimmed() {
         let mut texts = Texts::default();
-        [" a", "", "b c "].into_iter().for_each(|text| texts.push(text));
+        for text in [" a", "", "b c "] {
+            texts.push(text);
+        }
         assert!(texts.iter().eq(["a", "", "b c"]));
         assert_eq!((texts.len(), texts.get(2)), (3, "b c"));
     }

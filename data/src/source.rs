@@ -146,9 +146,9 @@ impl Source {
         let mut unread =
             if path.is_dir() { locate::unread(path, &files) } else { Examples::default() };
         if files.iter().any(|file| file.bytes() > 0) {
-            files
-                .extract_if(.., |file| file.bytes() == 0)
-                .for_each(|file| unread.add(|| format!("{} (empty)", file.name)));
+            for file in files.extract_if(.., |file| file.bytes() == 0) {
+                unread.add(|| format!("{} (empty)", file.name));
+            }
         }
         let mut training = files.clone();
         let mut held_out = locate::take_held_out(&mut training);
@@ -219,11 +219,13 @@ impl Source {
         let texts = [&*hints.names, &hints.categories].concat();
         let opened = files.into_iter().map(|file| self.open(file, &names, &texts));
         let (files, formats): (Vec<DataFile>, Vec<Format>) = opened.collect::<Result<_, _>>()?;
-        let (first, format) = (&files[0], formats[0]);
+        let first = &files[0];
+        let format = formats[0];
         for (other, found) in files.iter().zip(formats) {
             if found != format {
                 let difference = format!("is {found} rather than {format}, unlike");
-                let (path, other) = (other.name.to_string(), first.name.to_string());
+                let path = other.name.to_string();
+                let other = first.name.to_string();
                 return Err(DataError::Different { path, difference, other });
             }
         }

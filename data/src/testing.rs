@@ -17,7 +17,9 @@ impl Folder {
     /// A folder with `files`, by name.
     pub(crate) fn with(files: &[(&str, &[u8])]) -> Self {
         let folder = Self(tempfile::tempdir().unwrap());
-        files.iter().for_each(|(name, bytes)| folder.write(name, bytes));
+        for (name, bytes) in files.iter() {
+            folder.write(name, bytes);
+        }
         folder
     }
 

@@ -197,7 +197,8 @@ impl Transform {
                     inputs.categories.push(Category { name: name.clone(), classes });
                 }
                 Becomes::Image { size, mean, deviation } => {
-                    let (mean, deviation) = (*mean, *deviation);
+                    let mean = *mean;
+                    let deviation = *deviation;
                     inputs.image = Some(Image { size: *size, mean, deviation });
                 }
                 Becomes::Unused { .. } => {}

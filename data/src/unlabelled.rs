@@ -92,13 +92,15 @@ impl Source {
         keep: &[ColumnRef],
     ) -> Result<Unlabelled, DataError> {
         if transform.version > VERSION {
-            let (path, kind) = ("the model's transform".to_owned(), "from a newer release");
+            let path = "the model's transform".to_owned();
+            let kind = "from a newer release";
             return Err(DataError::Foreign { path, kind, expected: "that release or a later one" });
         }
         let base =
             Parser::new(&with_formats(&transform.notation, &stated.dates), transform.is_legacy());
         let layout = Layout::find(self, transform, &base)?;
-        let (files, heads) = (&layout.files, layout.files.heads());
+        let files = &layout.files;
+        let heads = layout.files.heads();
         let names: Vec<&str> = heads.iter().map(|head| &*head.name).collect();
         let mut kept = keep
             .iter()
@@ -117,9 +119,9 @@ impl Source {
         layout.refuse_unnamed_index(transform, &seen[0])?;
         let numeric = columns().filter(|(it, _)| matches!(it.becomes, Becomes::Number { .. }));
         let decimals = Decimals::new(stated, transform, files, &seen, numeric.map(|(_, at)| at));
-        columns().for_each(|(column, at)| {
+        for (column, at) in columns() {
             parsers[at].spelling.decimal = Some(decimals.of_column(column, at))
-        });
+        }
         let encoder = Encoder::new(transform, |column| {
             let at = layout.positions[&column.place];
             (at, parsers[at].clone())
@@ -132,10 +134,14 @@ impl Source {
             });
         let mut order = RowOrder { time, group, past, ..RowOrder::default() };
 
-        let (mut all, mut places, mut rows) = (Encoded::default(), Vec::new(), files.open(true)?);
+        let mut all = Encoded::default();
+        let mut places = Vec::new();
+        let mut rows = files.open(true)?;
         while let Some(chunk) = rows.next()? {
             decimals.check(&chunk, &encoder.columns)?;
-            checks.iter_mut().for_each(|check| check.add(&chunk));
+            for check in checks.iter_mut() {
+                check.add(&chunk);
+            }
             order.add(&chunk, files, &parsers, &seen)?;
             all.extend(encoder.encode(&chunk));
             for (at, cells) in &mut kept {
@@ -248,14 +254,16 @@ fn examples(
     transform: &Transform,
     problem: &Problem,
 ) -> (Partition, Vec<u32>) {
-    let (width, steps) = (problem.inputs.width(), transform.steps as usize);
+    let width = problem.inputs.width();
+    let steps = transform.steps as usize;
     let target = |examples| match problem.task {
         Task::Classification { .. } => Target::Classes(vec![0; examples]),
         Task::Regression | Task::Own => Target::Values(vec![0.0; examples]),
     };
     let Encoded { numbers, categories, pixels } = all;
     if steps == 1 && transform.horizon == 0 {
-        let (starts, target) = (Vec::new(), target(notes.rows));
+        let starts = Vec::new();
+        let target = target(notes.rows);
         let rows = Partition { width, steps, starts, numbers, categories, pixels, target };
         return (rows, Vec::new());
     }

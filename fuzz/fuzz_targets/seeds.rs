@@ -69,7 +69,8 @@ fn creation(sampler: SamplerKind) -> Creation {
     spec.search.policy = PolicyKind::Asha { min_epochs: 1, eta: 3 };
     spec.models.0 = vec![[("dropout".to_owned(), Value::Float(0.5))].into()];
     spec.order = Order::Free;
-    let (partitions, validation) = (vec![blob("0"), blob("1")], blob("validation"));
+    let partitions = vec![blob("0"), blob("1")];
+    let validation = blob("validation");
     let manifest = Manifest {
         partitions,
         validation,

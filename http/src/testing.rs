@@ -18,7 +18,8 @@ pub fn serve(responses: &[&str]) -> (String, JoinHandle<Vec<String>>) {
 }
 
 fn respond(listener: &TcpListener, response: &str) -> io::Result<String> {
-    let (mut stream, mut request) = (BufReader::new(listener.accept()?.0), String::new());
+    let mut stream = BufReader::new(listener.accept()?.0);
+    let mut request = String::new();
     while stream.read_line(&mut request)? > 2 {}
     request.make_ascii_lowercase();
     let length = request.lines().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());

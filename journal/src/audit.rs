@@ -41,7 +41,8 @@ fn count_records(view: &View<'_>, extent: &Extent) -> Result<(), JournalError> {
         "expected {} records up to number {}, found {there} up to {end}",
         extent.kept, extent.records
     );
-    let (path, place) = (view.path.to_owned(), Place::Field(APPLIED));
+    let path = view.path.to_owned();
+    let place = Place::Field(APPLIED);
     Err(JournalError::Damaged { path, place, found })
 }
 

@@ -39,7 +39,8 @@ async fn who_follows_the_journal_begins_anew_only_if_it_missed_what_it_needs() {
     // A reader needs the first eight records to know that the first four are obsolete.
     journal.clear(journal.term(), useless([(0, 4)], 8)).await.unwrap();
     let news = |from| journal.news(Seq(from));
-    let (next, anew) = (Seq(10), false);
+    let next = Seq(10);
+    let anew = false;
     assert_eq!(news(0).await.unwrap(), News { next, anew, records: numbered(4..10) });
     assert_eq!(news(8).await.unwrap(), News { next, anew, records: numbered(8..10) });
     assert_eq!(news(7).await.unwrap(), News { next, anew: true, records: numbered(4..10) });
@@ -64,7 +65,8 @@ async fn a_file_whose_records_come_and_go_does_not_grow() {
         journal.member.raft.trigger().snapshot().await.unwrap();
         bytes.push(journal.size().await.unwrap().bytes);
     }
-    let (early, late) = (bytes[9], bytes[29]);
+    let early = bytes[9];
+    let late = bytes[29];
     assert!(late <= early + early / 4, "{bytes:?}");
     journal.close().await.unwrap();
 }
@@ -111,7 +113,8 @@ async fn a_member_that_was_away_while_records_were_removed_has_the_same_in_the_e
         let before = members.carried().bytes_of_pieces;
         members.start(late).await;
         all_left(&members, 95, left.chain(90..95)).await;
-        let (few, all) = (members.carried().bytes_of_pieces - before, 45 * entry(15).len());
+        let few = members.carried().bytes_of_pieces - before;
+        let all = 45 * entry(15).len();
         assert!(few < all, "{few} bytes came, all have about {all}");
         members.stop_all().await;
     }

@@ -87,7 +87,8 @@ pub fn identity(old: &Json) -> Json {
 }
 
 fn migrate(folder: &Path, kind: Kind) -> Result<Option<PathBuf>, JournalError> {
-    let (journal, temporary) = (folder.join(JOURNAL), folder.join("journal.redb.new-0"));
+    let journal = folder.join(JOURNAL);
+    let temporary = folder.join("journal.redb.new-0");
     if !journal.exists() {
         return Ok(None);
     }

@@ -108,7 +108,8 @@ fn append(
     group: Group,
     index: u64,
 ) -> Result<(), JournalError> {
-    let (first, length) = (extent.records, group.entries.len() as u64);
+    let first = extent.records;
+    let length = group.entries.len() as u64;
     change.put(&RECORDS, (first..).zip(group.entries))?;
     extent.records += length;
     extent.kept += length;

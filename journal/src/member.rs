@@ -106,7 +106,8 @@ impl Member {
         raft.with_raft_state(|_| ()).await.map_err(|error| not_leader(store, &error))?;
         let misses_leader = watch::Sender::new(false);
         let leadership = leadership::watched(&raft, misses_leader.subscribe());
-        let (store, arrivals) = (Arc::clone(store), Mutex::default());
+        let store = Arc::clone(store);
+        let arrivals = Mutex::default();
         Ok(Self {
             node,
             raft,
@@ -234,7 +235,7 @@ impl Member {
     /// the membership entry.
     pub(super) fn is_settled(&self) -> bool {
         let membership = self.raft.metrics().borrow().membership_config.clone();
-        let Some(told) = membership.log_id().map(|told| told.index) else { return false };
+        let Some(told) = membership.log_id().map(|log_id| log_id.index) else { return false };
         let single = membership.membership().get_joint_config().len() == 1;
         let has = |node| self.stored_by(NodeId(node)).is_some_and(|entries| entries > told);
         single && self.beliefs().me && membership.voter_ids().all(has)

@@ -114,7 +114,8 @@ async fn a_member_that_was_cut_off_comes_back_and_deposes_nobody() {
     let (leader, term) = members.leader().await;
     let lonely = members.other_than(leader);
     members.isolate(lonely);
-    let (cut, mut number) = (Instant::now(), 0);
+    let cut = Instant::now();
+    let mut number = 0;
     // Several election timeouts: without Pre-Vote it would have raised its term.
     while cut.elapsed() < 5 * LEASE {
         let appended = members.journal(leader).append_in(term, vec![entry(number)]).await;

@@ -131,7 +131,8 @@ impl Peer {
         body: Body,
         timeout: Duration,
     ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
-        let (extent, part) = (body.extent(), Part::default());
+        let extent = body.extent();
+        let part = Part::default();
         let mut piece = Piece { vote, meta, extent, part };
         loop {
             match self.hand_over(&piece, timeout).await? {

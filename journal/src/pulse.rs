@@ -97,7 +97,8 @@ impl Pulse {
         call: Call,
         body: Vec<u8>,
     ) -> impl Future<Output = Result<Vec<u8>, TransportError>> + use<> {
-        let (pulse, sent) = (self.clone(), Instant::now());
+        let pulse = self.clone();
+        let sent = Instant::now();
         let answer = self.transport.send(peer, call, body, self.lease(peer).max(ANSWER_MIN));
         let measured = tokio::spawn(async move {
             let answer = answer.await?;
@@ -161,7 +162,8 @@ impl Pulse {
     pub(super) fn receive(&self, raft: &Raft, beat: &Beat) -> bool {
         let follows = raft.server_metrics().borrow().vote.leader_id == beat.vote.leader_id;
         if follows {
-            let (mut state, leader) = (self.state(), NodeId(beat.vote.leader_id.node_id));
+            let mut state = self.state();
+            let leader = NodeId(beat.vote.leader_id.node_id);
             state.pace.observe_round_trip(leader, beat.round_trip_millis, self.now());
             state.heard = Some((beat.vote, Instant::now()));
         }

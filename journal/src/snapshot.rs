@@ -70,7 +70,8 @@ impl Body {
         let Self::Records(records, extent) = self else {
             return Ok(Part { first, end: first, content: Vec::new() });
         };
-        let (records, end) = (Arc::clone(records), extent.records);
+        let records = Arc::clone(records);
+        let end = extent.records;
         let closed = records.closed();
         let read = tokio::task::spawn_blocking(move || part(&records, first, end)).await;
         // The task fails to return only when the process is shutting down.
@@ -83,7 +84,8 @@ impl Body {
         let extent = self.extent();
         let mut next = first_lacking(&own, &extent);
         if next > extent.records {
-            let (found, here) = (extent.records, own.records);
+            let found = extent.records;
+            let here = own.records;
             return Err(refused(
                 change,
                 format!("it has {found} records, fewer than the {here} here"),

@@ -39,7 +39,8 @@ async fn append_as(node: NodeId, members: Arc<Members>, account: Arc<Account>) {
 /// Injects or heals one random fault.
 async fn strike(members: &Members, random: &mut Random) {
     let mut pick = || members.nodes[random.below(3) as usize];
-    let (node, other) = (pick(), pick());
+    let node = pick();
+    let other = pick();
     match random.below(10) {
         0 | 1 => members.isolate(node),
         2 => members.cut(node, other),

@@ -81,7 +81,8 @@ impl Transport for End {
         body: Vec<u8>,
         timeout: Duration,
     ) -> BoxFuture<Result<Vec<u8>, TransportError>> {
-        let (links, from) = (Arc::clone(&self.links), self.node);
+        let links = Arc::clone(&self.links);
+        let from = self.node;
         Box::pin(async move {
             let deadline = Instant::now() + timeout;
             if !links.passes(from, to) {

@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn an_address_is_named_at_once_and_then_once_a_minute_with_the_count() {
-        let (mut complaints, start) = (Complaints::default(), Instant::now());
+        let mut complaints = Complaints::default();
+        let start = Instant::now();
         let about = Some(address(1));
         assert_eq!(complaints.note(start, address(1)), Some(Due { about, times: 1 }));
         for second in 1..60 {
@@ -100,7 +101,8 @@ mod tests {
 
     #[test]
     fn a_flood_from_all_ports_makes_65_lines_and_no_more_memory() {
-        let (mut complaints, start) = (Complaints::default(), Instant::now());
+        let mut complaints = Complaints::default();
+        let start = Instant::now();
         let lines = (1..=u16::MAX).filter_map(|port| complaints.note(start, address(port)));
         assert_eq!(lines.count(), NAMES_MAX + 1);
         assert_eq!(complaints.about.len(), NAMES_MAX);
@@ -108,7 +110,8 @@ mod tests {
 
     #[test]
     fn addresses_of_the_minute_before_make_room() {
-        let (mut complaints, start) = (Complaints::default(), Instant::now());
+        let mut complaints = Complaints::default();
+        let start = Instant::now();
         for port in 1..=NAMES_MAX as u16 {
             complaints.note(start, address(port));
         }

@@ -98,7 +98,8 @@ async fn pair() -> (Gossip, Gossip) {
 async fn three_find_each_other_from_one_seed() {
     let a = start(args("a", &[])).await;
     let seed = [a.local_address()];
-    let (b, c) = (start(args("b", &seed)).await, start(args("c", &seed)).await);
+    let b = start(args("b", &seed)).await;
+    let c = start(args("c", &seed)).await;
     let began = Instant::now();
     for gossip in [&a, &b, &c] {
         wait_until("everybody is alive", || {
@@ -190,7 +191,8 @@ async fn a_new_boot_of_the_same_name_replaces_the_old_at_once() {
 #[tokio::test]
 async fn one_that_stood_still_joins_again_and_suspects_nobody_when_it_wakes() {
     let (mut a, mut b) = pair().await;
-    let (mut seen_by_a, mut seen_by_b) = (a.changes(), b.changes());
+    let mut seen_by_a = a.changes();
+    let mut seen_by_b = b.changes();
     changes_until(&mut seen_by_a, "b joins", has_joined("b")).await;
     changes_until(&mut seen_by_b, "a and b join", has_joined("b")).await;
     let (thaw, frozen) = std::sync::mpsc::channel();

@@ -186,7 +186,8 @@ async fn the_pool_survives_a_restart_of_its_peer() {
     let identity = identity(&Secret::generate());
     let peers = Peers::new(Arc::clone(&identity));
     let mut port = serve(&identity, ANYWHERE);
-    let (listen, address) = (port.local_addr(), port.local_addr().to_string());
+    let listen = port.local_addr();
+    let address = port.local_addr().to_string();
     for _ in 0..5 {
         for _ in 0..4 {
             let answer = peers.get(&address, "/range").await.unwrap();

@@ -35,7 +35,8 @@ impl Node {
     }
 
     async fn hello(&self) -> Result<Bytes, LinkError> {
-        let (peers, address) = (Peers::new(Arc::clone(&self.identity)), self.address());
+        let peers = Peers::new(Arc::clone(&self.identity));
+        let address = self.address();
         let answer = peers.request(&address, Method::GET, "/hello", Bytes::new(), PATIENCE);
         answer.await.map(|answer| answer.body)
     }
@@ -171,7 +172,7 @@ async fn more_silent_strangers_than_handshakes_delay_no_peer_and_the_oldest_are_
     let line = log.line("rejected").await;
     assert!(line.contains("there are too many handshakes, and this was the oldest"), "{line}");
     for stream in &mut silent[..4] {
-        assert_eq!(rest(stream).await, "", "a silent stranger is cut off");
+        assert_eq!(rest(stream).await, "", "a silent connection is closed");
     }
     assert_eq!(log.lines().len(), 1);
 }
@@ -217,7 +218,8 @@ async fn an_oversized_head_is_refused() {
 async fn a_body_beyond_the_bound_is_refused() {
     let node = Node::new(LIMITS);
     let peers = Peers::new(Arc::clone(&node.identity));
-    let (fits, address) = (Bytes::from(vec![7; BODY_BYTES_MAX]), node.address());
+    let fits = Bytes::from(vec![7; BODY_BYTES_MAX]);
+    let address = node.address();
     let answer = peers.request(&address, Method::POST, "/echo", fits.clone(), PATIENCE);
     assert_eq!(answer.await.unwrap().body, fits);
     let mut stream = node.dial().await;

@@ -133,7 +133,8 @@ fn parse(text: &str) -> Result<[u8; SECRET_BYTES], String> {
 fn is_open(path: &Path) -> io::Result<bool> {
     use std::os::unix::fs::MetadataExt;
     let path = std::path::absolute(path)?;
-    let (file, folder) = (path.metadata()?, path.parent().unwrap_or(&path).metadata()?);
+    let file = path.metadata()?;
+    let folder = path.parent().unwrap_or(&path).metadata()?;
     let own = file.uid() == rustix::process::geteuid().as_raw();
     Ok(own && file.mode() & 0o077 != 0 && folder.mode() & 0o011 != 0)
 }
@@ -181,7 +182,7 @@ mod tests {
             assert_eq!(is_open(&path).unwrap(), open, "{of_folder:o} {of_file:o}");
         }
         set(folder.path(), 0o700);
-        assert!(!is_open(&path).unwrap(), "nobody else gets there");
+        assert!(!is_open(&path).unwrap(), "the folder is private");
     }
 
     #[test]

@@ -236,7 +236,8 @@ mod tests {
             let params = authority_params(&secret.cluster_id());
             params.self_signed(&authority_key(secret).unwrap()).unwrap().der().to_vec()
         };
-        let (ours, theirs) = (Secret::generate(), Secret::generate());
+        let ours = Secret::generate();
+        let theirs = Secret::generate();
         assert_eq!(certificate(&ours), certificate(&ours.clone()));
         assert_ne!(certificate(&ours), certificate(&theirs));
     }

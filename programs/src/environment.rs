@@ -46,10 +46,13 @@ pub(crate) fn base(hosting: &Hosting, place: &Place, threads: Option<u32>) -> Va
     // Without a terminal, rich wraps metrics at 80 columns.
     all.entry("COLUMNS".into()).or_insert("240".into());
     if let Some(stale) = hosting.project.as_ref().and_then(|it| env::join_paths(&it.stale).ok()) {
-        all.extend((!stale.is_empty()).then(|| ("WALLABY_STALE".into(), stale)));
+        if !stale.is_empty() {
+            all.insert("WALLABY_STALE".into(), stale);
+        }
     }
     all.extend(objectives(hosting).map(|it| ("WALLABY_OBJECTIVES".into(), it.into())));
-    let (capacity, request) = (hosting.machine().capacity(), hosting.request());
+    let capacity = hosting.machine().capacity();
+    let request = hosting.request();
     let share = capacity.cpus.checked_div(hosting.slots.min(capacity.fits(&request, &[])));
     for name in ["OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"] {
         if let Some(threads) = request.cpus.or(threads) {

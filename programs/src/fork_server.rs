@@ -35,7 +35,8 @@ pub(crate) fn start_python(
     threads: Option<u32>,
     variables: Variables,
 ) -> Result<Process, Error> {
-    let (hosting, machine) = (job.hosting, job.hosting.machine());
+    let hosting = job.hosting;
+    let machine = job.hosting.machine();
     let spawn = |place: Place, variables| {
         let script = package::worker(place.path()).into();
         let arguments = [package::interpreter(hosting), "-u".into(), script, code.into()];

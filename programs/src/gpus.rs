@@ -86,8 +86,8 @@ fn listing(arguments: &[&str]) -> Option<String> {
     let mut file = tempfile::tempfile().ok()?;
     let mut command = Command::new(arguments[0]);
     command.args(&arguments[1..]).stdin(Stdio::null()).stderr(Stdio::null());
-    let (mut child, started) =
-        (command.stdout(file.try_clone().ok()?).spawn().ok()?, Instant::now());
+    let mut child = command.stdout(file.try_clone().ok()?).spawn().ok()?;
+    let started = Instant::now();
     while child.try_wait().ok()?.is_none() {
         if started.elapsed() > LISTING_TIMEOUT {
             child.kill().ok()?;

@@ -59,7 +59,9 @@ pub(crate) struct Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         let mut usage = locked(&self.usage);
-        self.gpus.iter().for_each(|gpu| usage.milligpus[*gpu] -= self.share);
+        for gpu in &self.gpus {
+            usage.milligpus[*gpu] -= self.share;
+        }
         if let Some(at) = usage.requests.iter().position(|it| *it == self.request) {
             usage.requests.swap_remove(at);
         }
@@ -155,14 +157,16 @@ impl Machine {
     }
 
     fn try_lease(&self, hosting: &Hosting) -> Option<Lease> {
-        let (mut usage, mut request) = (locked(&self.usage), hosting.request());
+        let mut usage = locked(&self.usage);
+        let mut request = hosting.request();
         // Only `predict` and `verify` run on a machine that is too small. They use what is
         // available.
         if self.capacity.fits(&request, &[]) == 0 {
             request = Request::default();
         }
         let milligpus = self.capacity.milligpus(&request);
-        let (count, share) = (milligpus.div_ceil(WHOLE_GPU) as usize, milligpus.min(WHOLE_GPU));
+        let count = milligpus.div_ceil(WHOLE_GPU) as usize;
+        let share = milligpus.min(WHOLE_GPU);
         // Least loaded first; ties go to the GPUs that correspond to the slot.
         let all = usage.milligpus.len();
         let mut gpus: Vec<usize> =
@@ -173,7 +177,9 @@ impl Machine {
             return None;
         }
         gpus.truncate(count);
-        gpus.iter().for_each(|gpu| usage.milligpus[*gpu] += share);
+        for gpu in gpus.iter() {
+            usage.milligpus[*gpu] += share;
+        }
         usage.requests.push(request);
         usage.grace = usage.grace.max(hosting.grace());
         let variables = self.gpus.variables(&gpus);

@@ -127,7 +127,9 @@ impl Place {
     pub(crate) fn hand_over(&self) -> Result<(), Error> {
         let Some(user) = self.user else { return Ok(()) };
         let hand_over = || -> io::Result<()> {
-            self.folders().try_for_each(|folder| share(folder, None, user))?;
+            for folder in self.folders() {
+                share(folder, None, user)?;
+            }
             lchown(self.join("socket"), Some(user), Some(user)).or_else(absent)?;
             OWN.iter().try_for_each(|name| share(&self.join(name), Some(user), user))
         };

@@ -70,7 +70,8 @@ impl Reader {
                 patterns.iter().find(|it| it.has_group(name)).or(patterns.get(at)).cloned();
             Wanted { name: name.clone(), pattern, series: Series::default(), mention: None }
         });
-        let (wanted, epochs) = (wanted.collect(), Epochs::new(&options));
+        let wanted = wanted.collect();
+        let epochs = Epochs::new(&options);
         Ok(Self {
             options,
             wanted,
@@ -115,7 +116,8 @@ impl Reader {
             self.note("ignored (repeats the best value)".to_owned(), line.text);
             return Ok(());
         }
-        let (mut values, mut is_result) = (Metrics::new(), !line.is_bar && !line.is_batch);
+        let mut values = Metrics::new();
+        let mut is_result = !line.is_bar && !line.is_batch;
         for at in 0..self.wanted.len() {
             let wanted = &mut self.wanted[at];
             let Some(reading) = wanted.find(&line, self.options.ignore_case)? else { continue };
@@ -203,7 +205,9 @@ impl Reader {
 
     pub(crate) fn flush_trace(&mut self) {
         if let Some(trace) = self.options.trace {
-            self.trace.drain(..).for_each(|line| trace(&line));
+            for line in self.trace.drain(..) {
+                trace(&line);
+            }
         }
     }
 
@@ -268,7 +272,8 @@ impl Wanted {
                 continue;
             }
             let average = pair.average.filter(|_| line.position.is_some());
-            let (kind, is_explicit) = (kind_of(name, &label, line), pair.is_explicit);
+            let kind = kind_of(name, &label, line);
+            let is_explicit = pair.is_explicit;
             let new = Reading {
                 kind,
                 label,

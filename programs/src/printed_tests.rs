@@ -8,7 +8,9 @@ fn reader(metric: &str, patterns: &[&str], log: &str) -> Reader {
     let mut reader =
         Reader::new(Options { metrics: vec![metric.to_owned()], patterns, ..Options::default() })
             .unwrap();
-    log.split_inclusive(['\r', '\n']).for_each(|line| reader.add_line(&without_escapes(line)));
+    for line in log.split_inclusive(['\r', '\n']) {
+        reader.add_line(&without_escapes(line));
+    }
     reader.finish();
     reader
 }

@@ -115,7 +115,8 @@ impl Process {
         output.log_to(job.hosting.log.as_deref());
         let pipes = output.open_pipes().filter_map(|pipe| rustix::fs::fstat(pipe).ok());
         let pipes = pipes.map(|pipe| format!("pipe:[{}]", pipe.st_ino).into()).collect();
-        let (tree, now) = (Tree::new(id, place.path(), pipes), Instant::now());
+        let tree = Tree::new(id, place.path(), pipes);
+        let now = Instant::now();
         Self {
             origin,
             tree,

@@ -6,9 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 
 fn project(files: &[(&str, &str)]) -> TempDir {
     let folder = TempDir::with_prefix("project").unwrap();
-    files
-        .iter()
-        .for_each(|(name, text)| place::write(&folder.path().join(name), text.as_bytes()).unwrap());
+    for (name, text) in files.iter() {
+        place::write(&folder.path().join(name), text.as_bytes()).unwrap();
+    }
     folder
 }
 
@@ -100,7 +100,8 @@ fn an_archive_follows_the_rules_and_keeps_execute_bits() {
 
 #[test]
 fn links_in_an_archive_are_rejected() {
-    let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::Symlink);
     header.set_size(0);
     archive.append_link(&mut header, "up", "..").unwrap();

@@ -70,7 +70,9 @@ impl Reports {
     }
 
     pub(crate) fn add_line(&mut self, line: &str) -> Result<(), Error> {
-        self.printed.iter_mut().chain(&mut self.caseless).for_each(|reader| reader.add_line(line));
+        for reader in self.printed.iter_mut().chain(&mut self.caseless) {
+            reader.add_line(line);
+        }
         if self.printed.as_ref().is_some_and(Reader::has_found_all) {
             self.caseless = None;
         }

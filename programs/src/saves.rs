@@ -12,7 +12,8 @@ pub(crate) struct Saves(BTreeMap<PathBuf, (u64, Option<SystemTime>)>);
 
 impl Saves {
     pub(crate) fn of(folder: &Path) -> Self {
-        let (mut saves, mut folders) = (Self::default(), vec![folder.to_owned()]);
+        let mut saves = Self::default();
+        let mut folders = vec![folder.to_owned()];
         while let Some(folder) = folders.pop() {
             for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
                 let (path, Ok(metadata)) = (entry.path(), entry.metadata()) else { continue };

@@ -71,7 +71,8 @@ pub(crate) fn run_epoch_after(
     previous: Option<Previous<'_>>,
     epochs: u32,
 ) -> Result<(Vec<u8>, ProgramOutput), Error> {
-    let (hosting, machine) = (job.hosting, job.hosting.machine());
+    let hosting = job.hosting;
+    let machine = job.hosting.machine();
     let previous = previous.as_ref();
     let before = previous.map(|previous| previous.header.clone()).unwrap_or_default();
     let mut output =
@@ -153,7 +154,8 @@ impl TrialProcess {
         epochs: u32,
     ) -> Result<Self, Error> {
         let hosting = job.hosting;
-        let (lease, place) = (hosting.machine().lease(job)?, Place::new(hosting)?);
+        let lease = hosting.machine().lease(job)?;
+        let place = Place::new(hosting)?;
         let resumed = previous
             .filter(|_| job.resumes())
             .map(|previous| Checkpoint::decode(&(previous.load)()?))
@@ -178,7 +180,8 @@ impl TrialProcess {
             start_python(job.text(kind), job, place, None, variables)?
         };
         process.grace = hosting.grace();
-        let (owner, epoch) = ((hosting.study(), hosting.trial), resumed.reports);
+        let owner = (hosting.study(), hosting.trial);
+        let epoch = resumed.reports;
         Ok(Self {
             owner,
             epoch,
@@ -257,7 +260,9 @@ impl TrialProcess {
                 (None, None) if self.process.status.is_none() => {}
                 (report, _) => return Ok(report),
             }
-            self.blocked.take().into_iter().for_each(Sender::release);
+            if let Some(sender) = self.blocked.take() {
+                sender.release();
+            }
             job.beat(true).and(job.hosting.machine().check_terminating(Duration::ZERO))?;
             let mut is_active = self.read_output(POLL)?;
             if let Some((message, sender)) = channel::receive(&self.listener)? {
@@ -286,11 +291,15 @@ impl TrialProcess {
         let line = match message {
             Message::Suggest(request) => {
                 let (answer, line) = self.annotator.suggest(job, request);
-                sender.take().into_iter().for_each(|sender| sender.answer(&answer));
+                if let Some(sender) = sender.take() {
+                    sender.answer(&answer);
+                }
                 Ok(line)
             }
             Message::Attributes(all) => {
-                self.annotator.store(all).into_iter().for_each(|it| self.reports.warn(it));
+                for it in self.annotator.store(all) {
+                    self.reports.warn(it);
+                }
                 Ok(String::new())
             }
             message => {
@@ -312,7 +321,9 @@ impl TrialProcess {
         let began = Instant::now();
         let is_active = self.process.poll(Some(self.listener.as_fd()), timeout);
         self.history.running += began.elapsed();
-        self.process.output.lines.iter().try_for_each(|line| self.reports.add_line(line))?;
+        for line in &self.process.output.lines {
+            self.reports.add_line(line)?;
+        }
         if self.process.status.is_some_and(|status| status.success()) {
             self.reports.finish()?;
         }

@@ -25,8 +25,8 @@ impl Trial {
             ("folder", folder.path().to_str().unwrap()),
         ];
         let config = config.map(|(name, value)| (name.to_owned(), value.into())).into();
-        let (machine, spec) =
-            (Some(Machine::new(Default::default(), 0, None)), Some(ProgramSpec::default()));
+        let machine = Some(Machine::new(Default::default(), 0, None));
+        let spec = Some(ProgramSpec::default());
         let hosting =
             Hosting { metrics: vec!["loss".to_owned()], machine, spec, ..Hosting::default() };
         Self { kind: "command", config, hosting, folder, epochs, state: None }
@@ -184,8 +184,9 @@ fn a_restarted_program_is_lined_up_by_its_epoch_numbers_or_fails() {
             .map(|(checkpoint, output)| (checkpoint.metrics["loss"], output.repeated_epochs))
     };
     for resumes in [false, true] {
-        (1..=3)
-            .for_each(|start| assert_eq!(third("epoch $n", start, resumes), Ok((3.0, 3 - start))));
+        for start in 1..=3 {
+            assert_eq!(third("epoch $n", start, resumes), Ok((3.0, 3 - start)));
+        }
         assert!(third("epoch $n", 4, resumes).unwrap_err().to_string().contains("after epoch 3"));
     }
     assert!(third("", 3, false).unwrap_err().to_string().contains("without reproducing"));

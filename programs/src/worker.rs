@@ -66,7 +66,8 @@ struct Done {
 
 /// Runs a unit on an idle worker or a new one.
 fn run(job: &Job<'_>, order: &Order<'_>) -> Result<Done, Error> {
-    let (hosting, machine) = (job.hosting, job.hosting.machine());
+    let hosting = job.hosting;
+    let machine = job.hosting.machine();
     hosting.check_code()?;
     let key = (hosting.study(), job.text(order.kind).to_owned(), job.text(FOLDER).to_owned());
     let idle = {
@@ -119,12 +120,14 @@ enum Response {
 
 impl Worker {
     fn start(job: &Job<'_>, kind: &str) -> Result<Self, Error> {
-        let (lease, place) = (job.hosting.machine().lease(job)?, Place::for_worker(job.hosting)?);
+        let lease = job.hosting.machine().lease(job)?;
+        let place = Place::for_worker(job.hosting)?;
         let (listener, path) = place.socket()?;
         let mut variables = environment::of_trial(job, &place, &lease);
         variables.insert("WALLABY_SOCKET".into(), path.into());
         // The order of sums, and with it the result, depends on the number of threads.
-        let (code, threads) = (job.text(kind), Some(1));
+        let code = job.text(kind);
+        let threads = Some(1);
         let mut process = match kind {
             "class" => start_python(code, job, place, threads, variables)?,
             _ => {
@@ -158,7 +161,8 @@ impl Worker {
 
     fn work(&mut self, job: &Job<'_>, order: &Order<'_>) -> Result<Done, Error> {
         self.process.output.log_to(job.hosting.log.as_deref());
-        let (request, stream) = (self.request(job, order)?, self.stream.get_mut());
+        let request = self.request(job, order)?;
+        let stream = self.stream.get_mut();
         let sent =
             stream.set_nonblocking(false).and_then(|()| stream.write_all(request.as_bytes()));
         sent.map_err(|_| self.disconnected())?;
@@ -178,7 +182,8 @@ impl Worker {
         if let Some((name, value)) = metrics.iter().find(|(_, value)| !value.is_finite()) {
             return Err(Error::Diverged(format!("{name} is {value}")));
         }
-        let (hosting, made) = (job.hosting, self.process.place.made()?);
+        let hosting = job.hosting;
+        let made = self.process.place.made()?;
         self.process.place.clear();
         (self.slot, self.loaded) = (hosting.slot, None);
         for warning in warnings {
@@ -203,7 +208,9 @@ impl Worker {
     }
 
     fn request(&self, job: &Job<'_>, order: &Order<'_>) -> Result<String, Error> {
-        let (hosting, place, loaded) = (job.hosting, &self.process.place, self.has_loaded(job));
+        let hosting = job.hosting;
+        let place = &self.process.place;
+        let loaded = self.has_loaded(job);
         let state = match hosting.checkpoints.as_ref().filter(|it| it.input().is_some()) {
             Some(_) if loaded => None,
             Some(store) => {

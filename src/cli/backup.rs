@@ -87,7 +87,8 @@ pub(super) fn restore(args: &RestoreArgs) -> Outcome {
     let node = args.node.read()?;
     let restored = on_threads(backup::restore(&args.file, founder(&node)))?;
     forget_cluster(&node.0.cluster.secret_file);
-    let (data, at) = (node.0.data.display(), moment::iso(restored.at));
+    let data = node.0.data.display();
+    let at = moment::iso(restored.at);
     show(&format!(
         "{data} has {} studies and {} blobs, as they were at {at}\n",
         restored.studies, restored.blobs
@@ -144,7 +145,8 @@ pub(super) fn recover(args: &RecoverArgs) -> Outcome {
         }
         folded.map(|()| told)
     })?;
-    let (name, studies) = (&node.0.name, told.catalog.studies().count());
+    let name = &node.0.name;
+    let studies = told.catalog.studies().count();
     let newest = moment::iso(told.newest);
     show(&format!("{name} has {studies} studies, and its newest record is of {newest}\n"));
     if args.lose_newest_records {

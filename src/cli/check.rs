@@ -46,8 +46,9 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> Outcome {
         show(&json::text(checked(&understood)));
         return Ok(Code::Done);
     }
-    let (path, table, search) =
-        (args.file.display(), data_table(&understood), search_line(&understood));
+    let path = args.file.display();
+    let table = data_table(&understood);
+    let search = search_line(&understood);
     show(&format!("{table}{search}\n"));
     if args.trial {
         trial::run(understood, registry)?;

@@ -74,7 +74,8 @@ pub(super) fn clean(args: &CleanArgs) -> Outcome {
         true => Box::new(plans.collect::<Result<Vec<_>, _>>()?.into_iter().map(Ok)),
         false => Box::new(plans),
     };
-    let (mut lines, mut first_error) = (Vec::new(), None);
+    let mut lines = Vec::new();
+    let mut first_error = None;
     for planned in plans {
         let (line, failed) = carry_out(planned?, args.yes);
         if !args.json {
@@ -118,7 +119,8 @@ fn carry_out(planned: Planned, yes: bool) -> (Line, Option<Error>) {
         Ok(plan) => plan,
         Err(stays) => return (Line::staying(run, stays.to_string()), None),
     };
-    let (files, bytes) = (plan.files, plan.bytes);
+    let files = plan.files;
+    let bytes = plan.bytes;
     match if yes { plan.remove() } else { Ok(()) } {
         Ok(()) => (Line { run, files, bytes, removed: yes, why: None }, None),
         Err(error) => (Line::staying(run, format!("in part, {error}")), Some(error)),

@@ -121,7 +121,8 @@ fn front(study: &Study, folder: &RunFolder) -> String {
     if study.creation.spec.others.is_empty() || study.best().is_none() {
         return String::new();
     }
-    let (count, path) = (study.front().len(), folder.path().display());
+    let count = study.front().len();
+    let path = folder.path().display();
     format!("trials on the Pareto front: {count}; `wallaby trials {path} --pareto` shows them\n")
 }
 

@@ -28,12 +28,14 @@ pub(super) struct DeleteArgs {
 }
 
 pub(super) fn delete(args: &DeleteArgs, registry: &Registry) -> Outcome {
-    let (service, name) = (connect(&args.cluster, registry)?, &args.study);
+    let service = connect(&args.cluster, registry)?;
+    let name = &args.study;
     if args.yes {
         return acknowledge(&service.delete(&StudyRef::Cluster(name.clone()))?);
     }
     for found in service.status(Some(name))? {
-        let (trials, units) = (found.trials_done, found.units_done);
+        let trials = found.trials_done;
+        let units = found.units_done;
         show(&format!("{name}: would remove {trials} trials that took {units} units\n"));
     }
     report("nothing is removed yet; add --yes to do it");

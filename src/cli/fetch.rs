@@ -50,7 +50,8 @@ pub(super) fn fetch(args: &FetchArgs, registry: &Registry) -> Outcome {
             "bytes": fetched.bytes, "ended": fetched.ended});
         show(&format!("{told:#}\n"));
     } else {
-        let (records, bytes) = (fetched.records, bytes_text(fetched.bytes));
+        let records = fetched.records;
+        let bytes = bytes_text(fetched.bytes);
         show(&format!("{} in {dir}: {records} records, {bytes}\n", args.study));
         if !fetched.ended {
             report("the study has not ended: repeat the command to fetch the rest");

@@ -49,7 +49,8 @@ pub(super) fn foreground(
     registry: &Registry,
 ) -> Outcome {
     runnable.slots = slots.or(runnable.slots);
-    let (path, view) = (runnable.folder.path().to_owned(), Arc::new(Terminal::new(manner)));
+    let path = runnable.folder.path().to_owned();
+    let view = Arc::new(Terminal::new(manner));
     let folder = runnable.folder.clone();
     train(runnable, registry, view, |run, study| conclude(run, study, manner)).or_else(
         |error: Error| {
@@ -88,9 +89,11 @@ impl Terminal {
 
 impl View for Terminal {
     fn started(&self, run: &OpenRun, trials: u64, epochs: u32) {
-        let (path, name) = (run.folder.path().display(), &run.study.creation.spec.name);
-        let (resumed, partitions, slots) =
-            (run.recorded > 1, run.study.partitions(), run.site.slots);
+        let path = run.folder.path().display();
+        let name = &run.study.creation.spec.name;
+        let resumed = run.recorded > 1;
+        let partitions = run.study.partitions();
+        let slots = run.site.slots;
         if self.manner.json {
             show(&event_now(serde_json::json!({
                 "event": if resumed { "run_resumed" } else { "run_started" }, "run": path.to_string(),

@@ -17,7 +17,8 @@ const GROUPS: [(&str, &str); 7] = [
 
 /// clap has no headings for subcommands, so the list goes into the template.
 pub(super) fn grouped(command: Command) -> Command {
-    let (heading, name) = (command.get_styles().get_header(), command.get_styles().get_literal());
+    let heading = command.get_styles().get_header();
+    let name = command.get_styles().get_literal();
     let mut list = String::new();
     for (title, names) in GROUPS {
         list += &format!(" {heading}{title}{heading:#}\n");

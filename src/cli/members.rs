@@ -104,7 +104,8 @@ fn table(now: &MembersInfo) -> String {
     let head = head.map(str::to_owned).to_vec();
     let rows: Vec<_> = std::iter::once(head).chain(now.members.iter().map(row)).collect();
     let there = voters(now).filter(|it| it.state != NodeState::Left).count();
-    let (voters, wanted) = (voters(now).count(), now.voters);
+    let voters = voters(now).count();
+    let wanted = now.voters;
     let more = match voters < wanted as usize {
         true => format!("; the target is {wanted}, once more nodes join"),
         false => String::new(),

@@ -52,7 +52,9 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
     let service = Service::new(args.dir.clone(), None, registry);
     let mut run = args.run.clone();
-    if let Some(first) = run.clone().filter(|_| args.ensure) {
+    if args.ensure
+        && let Some(first) = run.clone()
+    {
         match service.ensure(&file, &StudyRef::Local(first))? {
             Ensured::Start(study) | Ensured::Restore(study) => run = Some(study.to_string().into()),
             Ensured::Exists(_, Some(runnable)) => {
@@ -67,7 +69,10 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> Outcome {
     }
     let placement = Placement { run: run.as_deref(), new: args.new };
     let (runnable, table) = service.start(file, &placement, reading())?;
-    if let Some(table) = table.filter(|_| !args.manner.quiet && !args.manner.json) {
+    if let Some(table) = table
+        && !args.manner.quiet
+        && !args.manner.json
+    {
         show(&(table + "\n"));
     }
     let page = args.open.then(|| open_page(runnable.folder.path(), registry)).transpose()?;

@@ -27,7 +27,8 @@ pub(super) struct SimulateArgs {
 
 pub(super) fn simulate(args: &SimulateArgs) -> Outcome {
     let began = Instant::now();
-    let (mut total, mut failed) = (simulation::Outcome::default(), 0u64);
+    let mut total = simulation::Outcome::default();
+    let mut failed = 0u64;
     let seeds = usize::try_from(args.seeds).unwrap_or(usize::MAX);
     for seed in (args.first_seed..=u64::MAX).take(seeds) {
         match catch_unwind(|| simulation::simulate(seed)) {

@@ -68,7 +68,8 @@ fn table_of_units(units: &[Running]) -> String {
     let head = ["node", "slot", "study", "trial", "epoch", "partition"].map(str::to_owned);
     let row = |Running { study, unit: RunningInfo { slot, node, unit, .. } }: &Running| {
         let partition = unit.partition.map_or("validation".to_owned(), |it| it.0.to_string());
-        let (trial, epoch) = (unit.trial.0.to_string(), unit.epoch.0.to_string());
+        let trial = unit.trial.0.to_string();
+        let epoch = unit.epoch.0.to_string();
         vec![node.clone(), slot.index.to_string(), study.clone(), trial, epoch, partition]
     };
     aligned(&std::iter::once(head.to_vec()).chain(units.iter().map(row)).collect::<Vec<_>>())
@@ -128,11 +129,15 @@ fn table(studies: &[StudyInfo]) -> String {
     let mut table =
         aligned(&std::iter::once(head).chain(studies.iter().map(row)).collect::<Vec<_>>());
     for study in studies {
-        failure_lines(&study.failures, &study.name)
-            .iter()
-            .for_each(|line| table += &format!("{}: {line}\n", study.name));
-        excluded(study).for_each(|line| table += &format!("{}: {line}\n", study.name));
-        waits(study).for_each(|why| table += &format!("{} waits: {why}\n", study.name));
+        for line in failure_lines(&study.failures, &study.name).iter() {
+            table += &format!("{}: {line}\n", study.name);
+        }
+        for line in excluded(study) {
+            table += &format!("{}: {line}\n", study.name);
+        }
+        for why in waits(study) {
+            table += &format!("{} waits: {why}\n", study.name);
+        }
     }
     let leaderless =
         |study: &StudyInfo| study.phase != StudyPhase::Ended && study.data_lacking.is_none();

@@ -60,8 +60,11 @@ fn study_name(text: &str) -> Result<String, String> {
 pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
     let service = connect(&args.cluster, registry)?;
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
-    let (mut name, mut restores) = (args.name.clone(), false);
-    if let Some(first) = name.clone().filter(|_| args.ensure) {
+    let mut name = args.name.clone();
+    let mut restores = false;
+    if args.ensure
+        && let Some(first) = name.clone()
+    {
         match service.ensure(&file, &StudyRef::Cluster(first))? {
             Ensured::Start(study) => name = Some(study.name()),
             Ensured::Restore(study) => (name, restores) = (Some(study.name()), true),
@@ -79,7 +82,8 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
     if args.json {
         show(&json::text(submitted));
     } else {
-        let (name, bytes) = (&submitted.study, bytes_text(submitted.bytes));
+        let name = &submitted.study;
+        let bytes = bytes_text(submitted.bytes);
         show(&format!("{name}: {} blobs, {bytes} sent\n", submitted.blobs));
         report(&format!("`wallaby watch {name}` shows it, `wallaby fetch {name} DIR` fetches it"));
     }
@@ -87,7 +91,8 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> Outcome {
 }
 
 fn show_upload(upload: Upload) {
-    let (bytes, all) = (bytes_text(upload.bytes), bytes_text(upload.bytes_max));
+    let bytes = bytes_text(upload.bytes);
+    let all = bytes_text(upload.bytes_max);
     let progress = format!("{} of {} blobs, {bytes} of {all}", upload.blobs, upload.blobs_max);
     update_line(if upload.blobs < upload.blobs_max { &progress } else { "" });
 }

@@ -64,8 +64,10 @@ impl Question<'_> {
         access: Access,
         address: String,
     ) -> impl Future<Output = (String, Result<Answer, LinkError>)> + Send + 'static {
-        let (method, path) = (self.method.clone(), self.path.to_owned());
-        let (body, wait) = (self.body.clone(), self.wait);
+        let method = self.method.clone();
+        let path = self.path.to_owned();
+        let body = self.body.clone();
+        let wait = self.wait;
         async move {
             let answer = access.request(&address, method, &path, body, wait).await;
             (address, answer)
@@ -227,7 +229,9 @@ impl Client {
         let mut addresses = self.addresses().clone().into_iter().peekable();
         let mut asking = JoinSet::new();
         let mut troubles = Vec::new();
-        let (mut leaderless, mut doubt, mut stranger) = (None, None, None);
+        let mut leaderless = None;
+        let mut doubt = None;
+        let mut stranger = None;
         // Long polls get their extra time before they are hedged.
         let alone = question.wait.saturating_sub(ANSWER_WAIT) + HEDGE_WAIT;
         loop {
@@ -241,7 +245,8 @@ impl Client {
                 () = sleep(alone), if hedges => if others { continue } else { break },
             };
             let Some(answered) = answered else { break };
-            let (address, answer) = answered.expect("a question neither panics nor is cancelled");
+            let (address, answer) =
+                answered.expect("request tasks neither panic nor are cancelled");
             match answer {
                 Ok(answer) => match self.memory.check(&address, &answer) {
                     Ok(()) => {
@@ -291,7 +296,8 @@ impl Client {
                     return ClusterError::OtherSecret { address: address.clone(), secret_file };
                 }
                 LinkError::OtherProtocol { words, .. } => {
-                    let (address, words) = (address.clone(), words.clone());
+                    let address = address.clone();
+                    let words = words.clone();
                     return ClusterError::OtherProtocol { address, words };
                 }
                 _ => {}

@@ -57,7 +57,8 @@ fn words(text: &str) -> Json<ErrorBody> {
 
 #[tokio::test]
 async fn a_dead_node_is_passed_over_and_the_one_that_answered_comes_first() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let (_port, address) = node(&secret, || Json(serde_json::json!([])));
     let dead = nobody();
     let client = client(folder.path(), &secret, &[dead.clone(), address.clone()]);
@@ -67,7 +68,8 @@ async fn a_dead_node_is_passed_over_and_the_one_that_answered_comes_first() {
 
 #[tokio::test]
 async fn a_node_that_stands_still_is_not_waited_for_when_others_answer() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     // The kernel accepts connections, but nothing ever responds.
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (_port, address) = node(&secret, || Json(serde_json::json!([])));
@@ -80,7 +82,8 @@ async fn a_node_that_stands_still_is_not_waited_for_when_others_answer() {
 
 #[tokio::test]
 async fn nodes_that_were_heard_of_are_asked_when_the_seeds_are_gone() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let (_port, address) = node(&secret, || Json(serde_json::json!([])));
     let client = client(folder.path(), &secret, &[nobody()]);
     client.learn([address.as_str(), address.as_str()].into_iter());
@@ -90,7 +93,8 @@ async fn nodes_that_were_heard_of_are_asked_when_the_seeds_are_gone() {
 
 #[tokio::test]
 async fn a_blob_whose_holders_are_out_of_reach_goes_to_a_node_that_answers() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let (taken, mut took) = mpsc::channel(1);
     let take = put(async move |body: Bytes| taken.send(body).await.unwrap());
     let (_port, address) = serve(&secret, Router::new().route("/v1/blobs/{digest}", take));
@@ -106,8 +110,10 @@ async fn a_blob_whose_holders_are_out_of_reach_goes_to_a_node_that_answers() {
 
 #[tokio::test]
 async fn nobody_who_answers_is_an_error_that_names_every_address() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
-    let (first, second) = (nobody(), nobody());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
+    let first = nobody();
+    let second = nobody();
     let client = client(folder.path(), &secret, &[first.clone(), second.clone()]);
     let error = client.studies().await.unwrap_err();
     assert!(error.is_outage());
@@ -119,7 +125,8 @@ async fn nobody_who_answers_is_an_error_that_names_every_address() {
 
 #[tokio::test]
 async fn a_node_of_another_cluster_is_named_with_the_file_of_the_secret() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let (_port, address) = node(&Secret::generate(), || Json(serde_json::json!([])));
     let client = client(folder.path(), &secret, &[nobody(), address.clone()]);
     let error = client.studies().await.unwrap_err();
@@ -131,7 +138,8 @@ async fn a_node_of_another_cluster_is_named_with_the_file_of_the_secret() {
 
 #[tokio::test]
 async fn an_election_is_waited_for_and_a_cluster_without_leader_is_not_waited_for_forever() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let asked = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&asked);
     let (port, address) = node(&secret, move || match count.fetch_add(1, Ordering::SeqCst) {
@@ -164,7 +172,8 @@ fn steered(secret: &Secret, answers: &'static [Status]) -> (Port, String) {
 
 #[tokio::test]
 async fn a_change_that_a_leader_may_still_make_has_an_unknown_outcome() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let answers = &[Status::GATEWAY_TIMEOUT, Status::SERVICE_UNAVAILABLE];
     let (_port, address) = steered(&secret, answers);
     let client = client(folder.path(), &secret, &[nobody(), address]);
@@ -177,7 +186,8 @@ async fn a_change_that_a_leader_may_still_make_has_an_unknown_outcome() {
 
 #[tokio::test]
 async fn a_change_is_made_or_not_made_as_soon_as_a_node_says_so() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let (_port, address) = steered(&secret, &[Status::GATEWAY_TIMEOUT, Status::OK]);
     let client = client(folder.path(), &secret, &[address]);
     client.call(pause_study("digits")).await.unwrap();
@@ -190,7 +200,8 @@ async fn a_change_is_made_or_not_made_as_soon_as_a_node_says_so() {
 
 #[tokio::test]
 async fn a_damaged_copy_of_a_blob_is_passed_over_and_told_if_there_is_no_other() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let give = async |uri: axum::http::Uri| {
         let without = uri.query().unwrap_or_default().contains("not=node1");
         let whole = uri.path().ends_with(&Digest::of(b"whole").to_string());
@@ -209,7 +220,8 @@ async fn a_damaged_copy_of_a_blob_is_passed_over_and_told_if_there_is_no_other()
 
 #[tokio::test]
 async fn a_refusal_is_final_and_told_in_the_words_of_the_node() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let refusal = || (Status::NOT_FOUND, words("there is no study \"x\""));
     let (_port, address) = node(&secret, refusal);
     let client = client(folder.path(), &secret, &[address]);
@@ -220,7 +232,8 @@ async fn a_refusal_is_final_and_told_in_the_words_of_the_node() {
 
 #[tokio::test]
 async fn an_answer_that_makes_no_sense_names_the_node() {
-    let (folder, secret) = (tempfile::tempdir().unwrap(), Secret::generate());
+    let folder = tempfile::tempdir().unwrap();
+    let secret = Secret::generate();
     let (_port, address) = node(&secret, || "[{");
     let client = client(folder.path(), &secret, std::slice::from_ref(&address));
     let error = client.studies().await.unwrap_err().to_string();

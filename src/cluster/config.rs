@@ -84,7 +84,8 @@ impl ClusterConfig {
 
 fn read_text(path: &Path) -> Result<String, Error> {
     std::fs::read_to_string(path).map_err(|source| {
-        let (shown, expected) = (path.display(), "expected the configuration of a cluster, TOML");
+        let shown = path.display();
+        let expected = "expected the configuration of a cluster, TOML";
         match source.kind() {
             ErrorKind::NotFound => Error::Usage(format!("{shown}: no such file, {expected}")),
             ErrorKind::IsADirectory => Error::Usage(format!("{shown}: is a folder, {expected}")),

@@ -168,7 +168,7 @@ fn browsers_find_the_pages_where_others_reach_the_node_unless_it_says_otherwise(
     let elsewhere =
         |address: &str| pages(&format!("web = \"0.0.0.0:7780\"\nweb_advertise = \"{address}\""));
     assert_eq!(elsewhere("a.example:80-95"), told("http://a.example:80-95"));
-    assert_eq!(elsewhere("127.0.0.1:0"), Ok(None), "nobody knows which port that is");
+    assert_eq!(elsewhere("127.0.0.1:0"), Ok(None), "port 0 is not known in advance");
     let wrong = elsewhere("a/b:80").unwrap_err();
     assert!(wrong.contains("expected host:port or host:from-to"), "{wrong}");
 }

@@ -101,7 +101,8 @@ pub(crate) async fn bring(
             }
         }
         let (Some((_, why)), Some(warn)) = (later.first(), warn) else { return Ok(came) };
-        let (blobs, most) = (later.len(), OUTAGE_MAX.as_secs());
+        let blobs = later.len();
+        let most = OUTAGE_MAX.as_secs();
         if !std::mem::replace(&mut has_warned, true) {
             warn(&format!("waits up to {most} s for {blobs} blobs that are out of reach: {why}"));
         }

@@ -88,7 +88,9 @@ impl Sheet {
         let mut writer = CsvWriter::new(formulas);
         let text = |cell: &Cell| cell.as_ref().map(Value::to_string).unwrap_or_default();
         writer.row(&self.columns);
-        self.rows.iter().for_each(|row| writer.row(row.iter().map(text)));
+        for row in &self.rows {
+            writer.row(row.iter().map(text));
+        }
         writer.finish()
     }
 

@@ -79,7 +79,7 @@ fn parquet_gives_back_every_cell_and_every_gap() {
     assert_eq!(rows[0].get_double(1).unwrap(), 0.5);
     assert_eq!(rows[0].get_string(2).unwrap(), "[8, 4]");
     assert!(rows[0].get_bool(3).unwrap());
-    assert!(rows[1].get_double(1).is_err(), "a gap is a null");
+    assert!(rows[1].get_double(1).is_err(), "a missing value is null");
 }
 
 #[test]

@@ -115,7 +115,8 @@ pub(crate) fn one_of(values: &[Value]) -> String {
 
 /// Describes the rows and folds of a cross-validated study.
 pub(crate) fn folds_words(folds: &wallaby_data::Folds) -> String {
-    let (rows, count) = (folds.blocks.iter().sum::<usize>(), folds.validation().count());
+    let rows = folds.blocks.iter().sum::<usize>();
+    let count = folds.validation().count();
     format!("{rows} rows in {count} folds{}", if folds.by_time { " by time" } else { "" })
 }
 

@@ -39,7 +39,8 @@ device = "cpu"                        # cpu, wgpu, cuda, auto
 /// # Errors
 /// Either file already exists, or the folder is not writable.
 pub(crate) fn cluster(folder: &Path) -> Result<[PathBuf; 2], Error> {
-    let (secret, config) = (folder.join(SECRET), folder.join(FILE));
+    let secret = folder.join(SECRET);
+    let config = folder.join(FILE);
     for path in [&secret, &config] {
         if path.symlink_metadata().is_ok() {
             return Err(there_already(path));

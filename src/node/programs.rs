@@ -41,7 +41,8 @@ impl Programs {
     /// `None` if this node does not run user code.
     pub(super) fn of(config: &NodeConfig) -> Result<Option<Self>, Error> {
         let Some(python) = config.python.clone() else { return Ok(None) };
-        let (own, is_root) = (geteuid().as_raw(), geteuid().is_root());
+        let own = geteuid().as_raw();
+        let is_root = geteuid().is_root();
         let user = config.user.or(is_root.then_some(USERS)).filter(|user| *user != own);
         if let Some(user) = user.filter(|_| !is_root) {
             return Err(Error::Usage(format!(

@@ -42,7 +42,8 @@ async fn tell_of(
         let document: Json =
             serde_json::from_str(&remote.study.creation.document).unwrap_or_default();
         let address = document["run"]["webhook"].as_str().unwrap_or_default().to_owned();
-        let (name, records) = (study.name.clone(), remote.entries.len() as u64);
+        let name = study.name.clone();
+        let records = remote.entries.len() as u64;
         let telling =
             tokio::task::spawn_blocking(move || tell_webhook(&address, &name, &Ok(remote.study)));
         let why = telling.await.map_err(|error| Error::Unexpected(error.to_string()))?.err();

@@ -37,8 +37,8 @@ pub(crate) fn data_table(understood: &Understood) -> String {
     };
     let rows: Vec<Vec<String>> =
         std::iter::once(head).chain(columns.into_iter().map(row)).collect();
-    let (target, task) =
-        (understood.problem.target.as_deref().unwrap_or("no target"), task(&understood.problem));
+    let target = understood.problem.target.as_deref().unwrap_or("no target");
+    let task = task(&understood.problem);
     let test = if test > 0 { format!(", {test} test rows") } else { String::new() };
     let held_out = || format!("{training} training rows, {validation} validation rows");
     let split = understood.problem.folds.as_ref().map_or_else(held_out, folds_words);
@@ -126,7 +126,8 @@ fn of_program(understood: &Understood) -> String {
     let program =
         understood.spec.workload().program_kind().and_then(|kind| setting(kind.setting()));
     let [program, folder] = [program, setting(FOLDER)].map(|it| it.and_then(Value::as_text));
-    let (sources, folder) = (sources_of(&understood.file), folder.unwrap_or_default());
+    let sources = sources_of(&understood.file);
+    let folder = folder.unwrap_or_default();
     let place = match understood.archive {
         Some(_) => format!("a snapshot of {folder}"),
         None if sources.is_empty() => folder.to_owned(),

@@ -44,7 +44,8 @@ impl<'a> Description<'a> {
     /// # Errors
     /// The study's stored metadata cannot be decoded.
     pub(crate) fn of(recorded: &'a Recorded) -> Result<Self, Error> {
-        let (facts, state) = (recorded.facts()?, State::of(recorded));
+        let facts = recorded.facts()?;
+        let state = State::of(recorded);
         let progress = Progress::of(recorded);
         let sizes = recorded.run_folder().map(|folder| {
             let (blob_count, blobs) = weigh(&folder.blobs());
@@ -185,20 +186,23 @@ impl<'a> Description<'a> {
 
     fn time_text(&self) -> String {
         let seconds = duration(self.recorded.study.active_millis as f64 / 1000.0);
-        let (began, last) =
-            (moment::minute(self.progress.began), moment::minute(self.progress.last));
+        let began = moment::minute(self.progress.began);
+        let last = moment::minute(self.progress.last);
         format!("{seconds} of running, started {began}, last {last} (UTC)")
     }
 
     fn size_text(sizes: Sizes) -> String {
         let Sizes { journal, blobs, blob_count, whole } = sizes;
-        let (journal, blobs, whole) = (bytes_text(journal), bytes_text(blobs), bytes_text(whole));
+        let journal = bytes_text(journal);
+        let blobs = bytes_text(blobs);
+        let whole = bytes_text(whole);
         format!("{whole}: journal {journal}, {blob_count} blobs {blobs}")
     }
 
     /// The machine-readable form.
     pub(crate) fn printed(&self) -> responses::Study {
-        let (recorded, study) = (self.recorded, &self.recorded.study);
+        let recorded = self.recorded;
+        let study = &self.recorded.study;
         let manifest = &study.creation.manifest;
         let document: Json = serde_json::from_str(&study.creation.document).unwrap_or(Json::Null);
         let weights = results::weights_digest(&recorded.folder);

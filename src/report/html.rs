@@ -174,7 +174,7 @@ pub(crate) fn page(library: &str, json: &str, scripts: &str) -> String {
     let mut page = String::with_capacity(library.len() + json.len() + (1 << 17));
     let mut rest = FRAME;
     for (place, text) in parts {
-        let (before, after) = rest.split_once(place).expect("the frame has a place for each part");
+        let (before, after) = rest.split_once(place).expect("the template has all placeholders");
         page += before;
         page += text;
         rest = after;

@@ -208,7 +208,7 @@ fn the_facts_are_in_the_words_of_the_study_file() {
 #[test]
 fn what_a_study_does_not_have_is_not_told() {
     let content = shown();
-    assert_eq!(content["importance"], Json::Null, "two trials tell nothing");
+    assert_eq!(content["importance"], Json::Null, "two trials are too few");
     assert_eq!((&content["front"], &content["others"]), (&json!([]), &json!([])));
     assert_eq!((&content["rungs"], &content["trials"]["from"]), (&json!({}), &json!({})));
 }

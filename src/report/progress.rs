@@ -41,6 +41,8 @@ pub(crate) struct All(pub(crate) Vec<Box<dyn Progress>>);
 
 impl Progress for All {
     fn entry(&mut self, study: &Study, entry: &Entry) {
-        self.0.iter_mut().for_each(|progress| progress.entry(study, entry));
+        for progress in &mut self.0 {
+            progress.entry(study, entry);
+        }
     }
 }

@@ -38,7 +38,9 @@ pub(crate) fn table(study: &Study, width: Option<usize>) -> String {
     }
     let columns = rows[0].len();
     let shown = width.map_or(columns, |width| fitting(&rows, width).max(COLUMNS_MIN));
-    rows.iter_mut().for_each(|row| row.truncate(shown));
+    for row in rows.iter_mut() {
+        row.truncate(shown);
+    }
     let mut text = aligned(&rows);
     if is_any_over {
         text += "in brackets: breaks objective.limits\n";

@@ -26,7 +26,8 @@ pub(crate) fn doubts(understood: &Understood) -> Vec<String> {
 
 /// Several trials over an empty search space.
 fn idle(understood: &Understood) -> Option<String> {
-    let (space, trials) = (&understood.spec.search.space, understood.spec.trials_max());
+    let space = &understood.spec.search.space;
+    let trials = understood.spec.trials_max();
     (space.domains.is_empty() && trials > 1 && understood.spec.dynamic().is_none()).then(|| {
         format!(
             "search.space is empty: all {trials} trials have the same settings, and differ by their \
@@ -80,7 +81,9 @@ fn backwards(understood: &Understood) -> Option<String> {
         Direction::Minimize => "minimize",
     };
     (objective.direction != better).then(|| {
-        let (metric, given, meant) = (&objective.metric, word(objective.direction), word(better));
+        let metric = &objective.metric;
+        let given = word(objective.direction);
+        let meant = word(better);
         format!(
             "objective.direction = \"{given}\": looks for the worst {metric}; is \"{meant}\" meant?"
         )

@@ -42,7 +42,8 @@ pub(crate) fn recorded_best_states(
     execution: &Execution,
     warn: impl Fn(&str),
 ) -> Result<Vec<(TrialId, Digest)>, Error> {
-    let (run, why) = (recorded.title().into(), String::new());
+    let run = recorded.title().into();
+    let why = String::new();
     recorded.study.best().ok_or(Error::NoResult { run, why })?;
     let state = |(trial, _)| Ok((trial, recorded_state(recorded, execution, trial, &warn)?));
     recorded.study.ensemble().into_iter().map(state).collect()
@@ -85,7 +86,7 @@ fn train_again(
     trial: TrialId,
     lost: BlobError,
 ) -> Result<Digest, Error> {
-    let best = study.trial(trial).and_then(|trial| trial.best).expect("what is lost was there");
+    let best = study.trial(trial).and_then(|trial| trial.best).expect("the trial has a best epoch");
     let verifier = Verifier::new(entries, study.clone(), execution);
     match verifier.restore(trial, best.state)? {
         Ok(()) => Ok(best.state),

@@ -33,7 +33,8 @@ pub(crate) type Change = (String, Option<Json>, Option<Json>);
 
 /// The keys that differ between two studies in canonical JSON.
 pub(crate) fn changes(then: &str, now: &str) -> Vec<Change> {
-    let (then, now) = (leaves(then), leaves(now));
+    let then = leaves(then);
+    let now = leaves(now);
     let keys: std::collections::BTreeSet<&String> = then.keys().chain(now.keys()).collect();
     let change = |key: &String| (key.clone(), then.get(key).cloned(), now.get(key).cloned());
     let changes = keys.into_iter().map(change);
@@ -47,9 +48,9 @@ fn leaves(document: &str) -> BTreeMap<String, Json> {
         match value {
             Json::Object(fields) if !is_parameter => {
                 let dot = if key.is_empty() { "" } else { "." };
-                fields.into_iter().for_each(|(name, value)| {
+                for (name, value) in fields {
                     collect(format!("{key}{dot}{name}"), value, leaves);
-                });
+                }
             }
             value => drop(leaves.insert(key, value)),
         }
@@ -64,7 +65,8 @@ pub(crate) fn with_its_budget(study: &Study, file: &StudyFile) -> String {
     let mut file = file.clone();
     file.budget = study.creation.spec.budget;
     let read = |text: &str| serde_json::from_str(text).unwrap_or(Json::Null);
-    let (mut then, now): (Json, Json) = (read(&study.creation.document), read(&file.canonical()));
+    let mut then: Json = read(&study.creation.document);
+    let now: Json = read(&file.canonical());
     if let Some(budget) = then.get_mut("budget") {
         *budget = now["budget"].clone();
     }
@@ -73,7 +75,8 @@ pub(crate) fn with_its_budget(study: &Study, file: &StudyFile) -> String {
 
 /// Explains how the study differs from the unfinished run in `run`, and lists the user's options.
 pub(crate) fn choices(run: &Path, then: &str, now: &str) -> String {
-    let (path, changes) = (run.display(), changes(then, now));
+    let path = run.display();
+    let changes = changes(then, now);
     let mut text = format!("{path} is not finished, and its study has changed since:\n");
     let word =
         |value: &Option<Json>| value.as_ref().map_or("not given".to_owned(), Json::to_string);

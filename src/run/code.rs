@@ -53,10 +53,14 @@ impl InlineCode {
     }
 
     pub(crate) fn unpack(&self, target: &Path) -> std::io::Result<()> {
-        self.0.iter().try_for_each(|(name, text)| {
+        for (name, text) in &self.0 {
             let path = target.join(name);
-            path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text))
-        })
+            if let Some(parent) = path.parent() {
+                fs::create_dir_all(parent)?;
+            }
+            fs::write(&path, text)?;
+        }
+        Ok(())
     }
 }
 
@@ -101,8 +105,8 @@ pub(crate) fn pack(file: &StudyFile, private: &[&Path]) -> Result<Option<Packed>
     let elsewhere: Vec<_> =
         private.iter().map(PathBuf::from).chain([data.folder.join(&data.path)]).collect();
     let selection = Selection::of(folder, &program.rules, &elsewhere).map_err(Error::Unfit)?;
-    let (files, bytes) =
-        (counted(selection.files.len() as u64, "file", "files"), bytes_text(selection.bytes()));
+    let files = counted(selection.files.len() as u64, "file", "files");
+    let bytes = bytes_text(selection.bytes());
     let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, reason) in &selection.skipped {
         reasons.entry(reason).or_default().push(name);
@@ -135,7 +139,9 @@ pub(crate) fn project(
     parent: PathBuf,
 ) -> Option<Project> {
     let folder = folder_of(&creation.spec.models)?.to_owned();
-    let (blobs, source, inline) = (Arc::clone(blobs), Arc::clone(source), facts.code.clone());
+    let blobs = Arc::clone(blobs);
+    let source = Arc::clone(source);
+    let inline = facts.code.clone();
     Some(match creation.manifest.code.map(|blob| blob.digest) {
         Some(digest) => Project::packed(
             parent,

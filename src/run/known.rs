@@ -14,7 +14,8 @@ use wallaby_data::formula::unescape;
 /// # Errors
 /// A file is unreadable, or a table has no results or no parameters.
 pub(crate) fn read(paths: &[String], spec: &Spec) -> Result<(Vec<Known>, usize), Error> {
-    let (mut known, mut left_out) = (Vec::new(), 0);
+    let mut known = Vec::new();
+    let mut left_out = 0;
     for path in paths.iter().map(Path::new) {
         let file = if path.is_dir() { path.join("trials.csv") } else { path.to_owned() };
         let (some, others) = Table::open(file, spec)?.rows()?;
@@ -68,7 +69,8 @@ impl<'a> Table<'a> {
     }
 
     fn rows(mut self) -> Result<(Vec<Known>, usize), Error> {
-        let (mut known, mut all) = (Vec::new(), 0);
+        let mut known = Vec::new();
+        let mut all = 0;
         for row in self.reader.records() {
             all += 1;
             let refuse = |error: csv::Error| {

@@ -165,7 +165,8 @@ pub(crate) fn read_study(
 }
 
 fn no_study_file(path: &Path, source: std::io::Error) -> Error {
-    let (path, expected) = (path.display(), "expected a study file, TOML or JSON");
+    let path = path.display();
+    let expected = "expected a study file, TOML or JSON";
     match source.kind() {
         ErrorKind::NotFound => Error::Usage(format!("{path}: no such file, {expected}")),
         ErrorKind::IsADirectory => Error::Usage(format!("{path}: is a folder, {expected}")),
@@ -188,7 +189,8 @@ pub(crate) fn understand_by(
     tell: Tell,
     find: &dyn Fn(&StudyFile) -> Result<StudyShards, Error>,
 ) -> Result<Understood, Error> {
-    let (source, own) = (&file.data.spec, Problem::new(Vec::new(), Task::Own));
+    let source = &file.data.spec;
+    let own = Problem::new(Vec::new(), Task::Own);
     if let Some(uploads) = source.source.confined_to.as_ref().filter(|_| !file.data.is_absent()) {
         refuse_other_files(source, uploads)?;
     }
@@ -223,7 +225,8 @@ pub(crate) fn understand_with(
     other: &Creation,
     registry: &Registry,
 ) -> Result<Understood, Error> {
-    let (name, Facts { problem, transform, table, .. }) = (&other.spec.name, facts_of(other)?);
+    let name = &other.spec.name;
+    let Facts { problem, transform, table, .. } = facts_of(other)?;
     let held_out = problem.folds.is_none().then_some(&other.manifest.validation);
     let rows: u64 = other.manifest.partitions.iter().chain(held_out).map(|it| it.rows).sum();
     let file = file.resolved(&problem, rows as usize).map_err(Error::Mistakes)?.unwrap_or(file);
@@ -333,8 +336,8 @@ impl Understood {
         let Self { file, data, problem, spec, archive, .. } = self;
         // If `parent` is not writable, creating the run folder reports that with a better message.
         let folder = Scratch::new(parent).or_else(|_| Scratch::new(&std::env::temp_dir()))?;
-        let (failed, mut facts) =
-            (|error| blamed(&file, error), Facts::new(problem, Transform::default()));
+        let failed = |error| blamed(&file, error);
+        let mut facts = Facts::new(problem, Transform::default());
         let (mut parts, mut manifest) = match data {
             Data::Absent => manifest_of(nothing(folder.path())?),
             Data::Preprocessed(plan) => {
@@ -366,13 +369,16 @@ impl Understood {
         if !facts.sources.is_empty() {
             whole.extend(facts.sources.digest().0);
         }
-        manifest.blobs().for_each(|blob| whole.extend(blob.digest.0));
+        for blob in manifest.blobs() {
+            whole.extend(blob.digest.0);
+        }
         if !spec.search.known.is_empty() {
             let known = serde_json::to_vec(&spec.search.known).expect("texts and numbers are JSON");
             whole.extend(Digest::of(&known).0);
         }
         let document = file.canonical();
-        let (fingerprint, stated) = (Digest::of(&whole), Some(file.stated.clone()));
+        let fingerprint = Digest::of(&whole);
+        let stated = Some(file.stated.clone());
         let creation = Creation { spec, manifest, document, fingerprint, stated };
         creation.check().map_err(|error| Error::Unfit(format!("{}: {error}", file.file_name())))?;
         Ok(Prepared { file, creation, parts, folder })
@@ -382,10 +388,13 @@ impl Understood {
 impl Prepared {
     /// Adds the data to the blob store, skipping partitions that it already has.
     pub(crate) fn store(&self, blobs: &Arc<BlobStore>) -> Result<(), Error> {
-        self.parts.iter().try_for_each(|part| match part.path.starts_with(self.folder.path()) {
-            true if blobs.contains(&Digest(part.digest)) => Ok(()),
-            _ => self.store_part(part, blobs),
-        })
+        for part in &self.parts {
+            let is_temporary = part.path.starts_with(self.folder.path());
+            if !(is_temporary && blobs.contains(&Digest(part.digest))) {
+                self.store_part(part, blobs)?;
+            }
+        }
+        Ok(())
     }
 
     /// The user's shards are linked, not copied.
@@ -446,7 +455,7 @@ fn blob(part: &PartFile) -> Blob {
 
 pub(crate) fn blamed(file: &StudyFile, error: DataError) -> Error {
     let mut errors = error.each();
-    let error = errors.pop().expect("an error is at least one");
+    let error = errors.pop().expect("there is at least one error");
     let before: String = errors
         .iter()
         .map(|error| format!("{}{error}{}\n", file.blame(error), file.excerpt(error)))
@@ -462,7 +471,8 @@ pub(crate) fn prepare_quietly(file: StudyFile) -> Result<Prepared, Error> {
 
 /// A callback that restores a missing blob by partitioning the source data again.
 pub(crate) fn source_of(file: &StudyFile, blobs: &Arc<BlobStore>) -> Box<Source> {
-    let (file, blobs) = (file.clone(), Arc::clone(blobs));
+    let file = file.clone();
+    let blobs = Arc::clone(blobs);
     Box::new(move |wanted| {
         let path = &file.data.spec.source.path;
         let again = prepare_quietly(file.clone()).map_err(|error| error.to_string())?;

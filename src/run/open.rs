@@ -97,10 +97,8 @@ fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result
             if let Some(what) =
                 shards::differences(&study.creation.manifest, &prepared.creation.manifest)
             {
-                let (path, other) = (
-                    folder.path().display(),
-                    if run.is_some() { "another `--run`" } else { "`--new`" },
-                );
+                let path = folder.path().display();
+                let other = if run.is_some() { "another `--run`" } else { "`--new`" };
                 let choices = format!(
                     "the shards differ from those that {path} started with ({what})\nrestore them to \
                      resume it; {other} starts a run with these"
@@ -109,7 +107,8 @@ fn recognise(prepared: &mut Prepared, run: Option<&Path>, runs: &Path) -> Result
             }
         }
         if age == 0 && study.began_in_format_1() {
-            let (path, resume) = (folder.path().display(), resume_command(folder.path()));
+            let path = folder.path().display();
+            let resume = resume_command(folder.path());
             let other = if run.is_some() { "another `--run`" } else { "`--new`" };
             let choices = format!(
                 "{path} was started in format 1, so its data cannot be compared with this study's\n\
@@ -127,14 +126,17 @@ fn refuse_changed_code(
     folder: &RunFolder,
     is_named: bool,
 ) -> Result<(), Error> {
-    let (stored, new) = (&study.creation, &prepared.creation);
+    let stored = &study.creation;
+    let new = &prepared.creation;
     let Some(project) =
         code::folder_of(&new.spec.models).filter(|_| stored.spec.name == new.spec.name)
     else {
         return Ok(());
     };
-    let (facts, path) = (facts_of(stored)?, folder.path().display());
-    let (changed, resume) = (code::changed(&facts, project), resume_command(folder.path()));
+    let facts = facts_of(stored)?;
+    let path = folder.path().display();
+    let changed = code::changed(&facts, project);
+    let resume = resume_command(folder.path());
     let what = match stored.manifest.code {
         Some(snapshot) if Some(snapshot) != new.manifest.code => {
             format!("\n`{resume}` resumes it from its snapshot")
@@ -248,14 +250,16 @@ impl OpenRun {
             begin(prepared, &blobs)?
         } else {
             // The shards may have moved.
-            prepared
-                .iter()
-                .filter(|it| it.file.data.layout == Layout::Files)
-                .try_for_each(|it| it.store(&blobs))?;
+            if let Some(prepared) = &prepared
+                && prepared.file.data.layout == Layout::Files
+            {
+                prepared.store(&blobs)?;
+            }
             replay(&folder, &entries)?
         };
         remove_leftovers(&study, &blobs)?;
-        let (mut file, facts) = (study_file(&study, registry)?, facts(&folder, &study)?);
+        let mut file = study_file(&study, registry)?;
+        let facts = facts(&folder, &study)?;
         file.run.slots = slots.or(file.run.slots.filter(|_| !is_restated));
         if let Some(project) = code::folder_of(&file.models).filter(|_| entries.is_empty()) {
             let originals = folder.join(code::ORIGINALS);
@@ -310,8 +314,9 @@ impl OpenRun {
     /// An executor factory for the node.
     pub(crate) fn make_bench(&self) -> Arc<MakeBench> {
         let site = self.site.clone();
-        let (folder, file, registry) =
-            (self.folder.clone(), self.file.clone(), self.registry.clone());
+        let folder = self.folder.clone();
+        let file = self.file.clone();
+        let registry = self.registry.clone();
         Arc::new(move |creation, blobs, _| {
             let execution = execution(&site, &folder, &file, &registry, creation, &blobs);
             execution.map(|execution| execution.workbench()).map_err(|error| error.to_string())

@@ -95,7 +95,8 @@ pub(crate) fn give(folder: &RunFolder, event: &Event) -> Result<Given, Error> {
     let name = format!("{FOLDER}/{now:032}-{}{key}.order", std::process::id());
     let bytes = encode(event.bare(), Format::NEWEST);
     folder.write(&name, &bytes)?;
-    let (path, began) = (folder.join(&name), Instant::now());
+    let path = folder.join(&name);
+    let began = Instant::now();
     loop {
         match folder.lock() {
             // The running process may have applied it and exited since, for example after a pause.

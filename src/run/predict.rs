@@ -35,7 +35,8 @@ impl Input {
         schema: &Schema,
         keep: &[ColumnRef],
     ) -> Result<RawRows, DataError> {
-        let (own, trained) = (&self.source, &study.source);
+        let own = &self.source;
+        let trained = &study.source;
         let encoding = own.encoding.clone().or(trained.encoding.clone());
         let _input = own.retain_input()?;
         schema.read(
@@ -53,7 +54,8 @@ impl Input {
         keep: &[ColumnRef],
         warn: impl Fn(&str),
     ) -> Result<Unlabelled, DataError> {
-        let (own, trained) = (&self.source, &study.source);
+        let own = &self.source;
+        let trained = &study.source;
         let inferred = Source {
             encoding: own.encoding.clone().or(trained.encoding.clone()),
             quoting: own.quoting.or(trained.quoting),
@@ -76,7 +78,9 @@ impl Input {
             }),
             result => result,
         }?;
-        rows.warnings.iter().for_each(|warning| warn(warning));
+        for warning in rows.warnings.iter() {
+            warn(warning);
+        }
         Ok(rows)
     }
 }
@@ -102,7 +106,8 @@ pub(crate) fn predict(
     keep: &[ColumnRef],
     warn: impl Fn(&str),
 ) -> Result<Answers, Error> {
-    let (mut file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
+    let mut file = recorded.study_file(registry)?;
+    let facts = recorded.facts()?;
     file.data.confine(data.source.confined_to.clone());
     if facts.problem.task == Task::Own {
         return Err(Error::Usage(match file.data.is_absent() {
@@ -164,7 +169,8 @@ pub(crate) fn rows_for(
     data: &Input,
     warn: impl Fn(&str),
 ) -> Result<Vec<u8>, Error> {
-    let (file, facts) = (recorded.study_file(registry)?, recorded.facts()?);
+    let file = recorded.study_file(registry)?;
+    let facts = recorded.facts()?;
     if let Some(schema) = &facts.table {
         return Ok(data.read_raw(&file.data.spec, schema, &[])?.partition);
     }

@@ -225,7 +225,8 @@ impl Recorded {
 
     fn from_copy(folder: &RunFolder) -> Result<Self, Error> {
         let scratch = Scratch::new(&std::env::temp_dir())?;
-        let (journal, copy) = (folder.journal(), scratch.join("journal.redb"));
+        let journal = folder.journal();
+        let copy = scratch.join("journal.redb");
         // Not `fs::copy`, which would make the copy of a read-only journal read-only.
         std::fs::File::open(&journal)
             .and_then(|mut source| std::io::copy(&mut source, &mut private::create(&copy)?))
@@ -387,7 +388,8 @@ impl Recorded {
 /// Migrates a run folder of format 1; does nothing to others.
 pub(crate) fn migrate(folder: &RunFolder, _lock: &Lock) -> Result<(), Error> {
     if let Some(original) = format1::migrate_run(folder.path())? {
-        let (run, original) = (folder.path().display(), original.display());
+        let run = folder.path().display();
+        let original = original.display();
         report(&format!("migrated {run} from format 1; the original is kept in {original}"));
     }
     Ok(())

@@ -47,7 +47,8 @@ pub(crate) fn write_best(
     blobs: &BlobStore,
 ) -> Result<(), Error> {
     let (name, weights, files) = if is_opaque(study) {
-        let (name, (mut content, _)) = ("best/model.state".to_owned(), blobs.reader(&state, 0)?);
+        let name = "best/model.state".to_owned();
+        let (mut content, _) = blobs.reader(&state, 0)?;
         folder.write_from(&name, &mut content)?;
         (name, state, Default::default())
     } else {
@@ -71,11 +72,12 @@ pub(crate) fn write_best(
     let last = last.and_then(|state| Checkpoint::decode(&state).ok()).unwrap_or_default();
     for (place, files) in [(FILES, files), (FINAL, last.files)] {
         let _ = std::fs::remove_dir_all(folder.join(place));
-        files
-            .iter()
-            .try_for_each(|(path, bytes)| folder.write(&format!("{place}/{path}"), bytes))?;
+        for (path, bytes) in &files {
+            folder.write(&format!("{place}/{path}"), bytes)?;
+        }
     }
-    let (code, snapshot) = (folder.join(CODE), study.creation.manifest.code);
+    let code = folder.join(CODE);
+    let snapshot = study.creation.manifest.code;
     let unpacked = match snapshot.and_then(|blob| blobs.get(&blob.digest).ok()) {
         Some(bytes) => archive::unpack(&bytes, &code),
         None => facts.code.unpack(&code),
@@ -141,7 +143,8 @@ pub(crate) fn attributes(trial: &Trial) -> impl Iterator<Item = (&String, Json)>
 
 /// How the best score of a built-in model was selected; `None` if there was no choice.
 pub(crate) fn selection(study: &Study, folder: Option<&RunFolder>) -> Option<Selection> {
-    let (creation, (_, best)) = (&study.creation, study.best()?);
+    let creation = &study.creation;
+    let (_, best) = study.best()?;
     let candidates: usize = study.trials.iter().map(|trial| trial.results.len()).sum();
     if creation.spec.workload().is_scheduled_as_program() || candidates < 2 {
         return None;

@@ -65,7 +65,8 @@ pub(crate) fn match_data(prepared: &mut Prepared, stored: &Creation) -> bool {
     if matches(prepared) {
         return true;
     }
-    let (mut used, mut pinned) = (prepared.file.data.clone(), prepared.file.clone());
+    let mut used = prepared.file.data.clone();
+    let mut pinned = prepared.file.clone();
     used.spec.partitions = Some(prepared.creation.manifest.partitions.len() as u32);
     pinned.data.pin_defaults(stored.manifest.partitions.len() as u32);
     if let Ok(facts) = facts_of(stored) {
@@ -133,7 +134,8 @@ fn unconditional(domain: &Json) -> Option<Json> {
 
 /// What `sampler = "auto"` chose in format 2. Frozen, unlike [`SamplerKind::fit_for`].
 fn sampler_in_format_2(spec: &Spec) -> SamplerKind {
-    let (space, trials) = (&spec.search.space, spec.budget.trials.unwrap_or(u32::MAX));
+    let space = &spec.search.space;
+    let trials = spec.budget.trials.unwrap_or(u32::MAX);
     let sizes =
         space.domains.values().map(|it| it.values_len().filter(|n| Some(*n) == it.grid_len()));
     let points = sizes.map(|size| size.unwrap_or(u64::MAX)).fold(1, u64::saturating_mul);

@@ -95,8 +95,8 @@ pub(crate) fn arrange(
         HeldBack::File(source) => matches(key, source),
         HeldBack::Share(_) => Ok(Vec::new()),
     };
-    let (validation, test) =
-        (held_out("validation", &spec.validation)?, held_out("test", &spec.test)?);
+    let validation = held_out("validation", &spec.validation)?;
+    let test = held_out("test", &spec.test)?;
     let held: BTreeSet<String> = validation.iter().chain(&test).map(Match::path).collect();
     remarks.extend(gap(training.iter().chain(&validation).chain(&test)));
     if training.iter().any(|it| !held.contains(&it.path())) {
@@ -137,7 +137,8 @@ fn gap<'a>(shards: impl Iterator<Item = &'a Match>) -> Option<String> {
             .extend(digits.parse::<u64>());
     }
     series.iter().find_map(|((start, width, end), numbers)| {
-        let (first, last) = (*numbers.first()?, *numbers.last()?);
+        let first = *numbers.first()?;
+        let last = *numbers.last()?;
         let is_dense = last - first < 3 * numbers.len() as u64 / 2;
         let holes = is_dense.then(|| (first..last).filter(|it| !numbers.contains(it)))?;
         let holes: Vec<String> = holes.map(|it| format!("{start}{it:0width$}{end}")).collect();
@@ -170,7 +171,8 @@ impl LocalShards {
 impl StudyShards {
     /// Finds and hashes the shards on this machine. S3 objects are downloaded to the user's cache.
     pub(crate) fn here(file: &StudyFile) -> Result<Self, Error> {
-        let (mut local, mut remarks) = (LocalShards::default(), Vec::new());
+        let mut local = LocalShards::default();
+        let mut remarks = Vec::new();
         let list = |key, pattern: &str| {
             local.list(pattern).map_err(|why| wrong(file, key, format!("{pattern}: {why}")))
         };
@@ -253,11 +255,13 @@ pub(crate) fn differences(then: &Manifest, now: &Manifest) -> Option<String> {
         let all = manifest.shards.as_ref()?.all().map(|it| (it.name.clone(), it.blob.digest));
         Some(all.collect::<BTreeSet<_>>())
     };
-    let (then, now) = (files(then)?, files(now)?);
+    let then = files(then)?;
+    let now = files(now)?;
     let names = |a: &BTreeSet<(String, Digest)>, b| {
         a.difference(b).map(|it| it.0.clone()).collect::<BTreeSet<_>>()
     };
-    let (gone, new) = (names(&then, &now), names(&now, &then));
+    let gone = names(&then, &now);
+    let new = names(&now, &then);
     let kinds = [("changed", &gone & &new), ("missing", &gone - &new), ("new", &new - &gone)];
     let told = kinds
         .iter()

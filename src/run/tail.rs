@@ -109,7 +109,8 @@ impl TailReader {
 impl Segment {
     fn open(folder: &RunFolder, process: &str) -> Option<Self> {
         let mut file = File::open(folder.join(FILE)).ok()?;
-        let (mut writer, mut first) = ([0; 4], [0; 8]);
+        let mut writer = [0; 4];
+        let mut first = [0; 8];
         file.read_exact(&mut writer).and_then(|()| file.read_exact(&mut first)).ok()?;
         let first = u64::from_le_bytes(first);
         (u32::from_le_bytes(writer).to_string() == process).then(|| Self {
@@ -151,17 +152,19 @@ mod tests {
     #[test]
     fn a_reader_gets_each_new_record_once_or_is_told_of_a_gap() {
         let root = tempfile::tempdir().unwrap();
-        let (folder, process) = (RunFolder::at(root.path()), std::process::id().to_string());
+        let folder = RunFolder::at(root.path());
+        let process = std::process::id().to_string();
         let read = |reader: &mut TailReader, from| {
             let entries = reader.read(&folder, &process, from)?;
             Some(entries.iter().map(|entry| entry.at.0).collect::<Vec<_>>())
         };
         let append = |writer: &mut TailWriter, indices: std::ops::Range<u64>| {
-            indices.for_each(|at| {
+            for at in indices {
                 writer.append(&Entry { at: Moment(at), record: Record::StudyResumed })
-            });
+            }
         };
-        let (mut writer, mut reader) = (TailWriter::new(&folder, 5), TailReader::default());
+        let mut writer = TailWriter::new(&folder, 5);
+        let mut reader = TailReader::default();
         append(&mut writer, 5..8);
         assert_eq!(read(&mut TailReader::default(), 4), None);
         assert_eq!(TailReader::default().read(&folder, "0", 5), None);

@@ -18,7 +18,8 @@ pub(crate) fn too_large(
     device: DeviceKind,
     registry: &Registry,
 ) -> Option<String> {
-    let (spec, shares) = (&study.spec, Shares::of(memory));
+    let spec = &study.spec;
+    let shares = Shares::of(memory);
     // An adaptive sampler's proposals cannot be predicted, but it starts with random ones.
     let kind = spec.search.sampler;
     let sampler = sampler(if kind.learns() { SamplerKind::Random } else { kind });
@@ -27,7 +28,9 @@ pub(crate) fn too_large(
     let rows = training.div_ceil(plan.partitions().max(1)).max(validation).max(test) as u64;
     let trials = spec.trials_max().min(u64::from(TRIALS)) as u32;
     (0..trials).find_map(|trial| {
-        let (space, models, history) = (&spec.search.space, &spec.models, &History::new());
+        let space = &spec.search.space;
+        let models = &spec.models;
+        let history = &History::new();
         let ask = Ask { space, models, history, seed: spec.seed, trial, planned: trials };
         let point = sampler.propose(&ask)?;
         let config = models.complete(point.clone());

@@ -95,7 +95,7 @@ impl Verifier {
                 Verdict::OtherClass(equal, unit, class)
             }
             Retraced::Different { what, .. } => Verdict::Different(what),
-            Retraced::Found => unreachable!("no state was looked for"),
+            Retraced::Found => unreachable!("there was no target checkpoint"),
         })
     }
 
@@ -154,8 +154,8 @@ impl Verifier {
         for entry in self.entries.iter().skip(1) {
             if let Some(commit) = commit_of(entry, id) {
                 if let Some(what) = self.redo(&study, commit, states)? {
-                    let (unit, class) =
-                        (commit.unit, commit.numerics.or(study.numerics.last().copied()));
+                    let unit = commit.unit;
+                    let class = commit.numerics.or(study.numerics.last().copied());
                     return Ok(Retraced::Different { what, equal: units, unit, class });
                 }
                 units += 1;

@@ -71,7 +71,8 @@ impl Service {
     }
 
     pub(crate) fn units(&self, study: Option<&str>) -> Result<Vec<Running>, Error> {
-        let (client, mut all) = (self.client(Operation::ListUnits)?, Vec::new());
+        let client = self.client(Operation::ListUnits)?;
+        let mut all = Vec::new();
         for info in self.status(study)?.iter().filter(|info| info.slots_in_use > 0) {
             let units = block_on(client.running(&info.name))?.into_iter();
             all.extend(units.map(|unit| Running { study: info.name.clone(), unit }));
@@ -93,7 +94,8 @@ impl Service {
         mut from: u64,
         mut wait: Duration,
     ) -> Result<Vec<EventInfo>, Error> {
-        let (client, mut all) = (self.client(Operation::ListEvents)?, Vec::new());
+        let client = self.client(Operation::ListEvents)?;
+        let mut all = Vec::new();
         loop {
             let events = block_on(client.events(from, std::mem::take(&mut wait)))?;
             let Some(last) = events.last() else { return Ok(all) };
@@ -104,7 +106,9 @@ impl Service {
 
     pub(crate) fn drain(&self, node: &str) -> Result<Ack, Error> {
         let client = self.client(Operation::DrainNode)?;
-        block_on(client.drain_warnings(node))?.iter().for_each(|warning| self.warn(warning));
+        for warning in block_on(client.drain_warnings(node))?.iter() {
+            self.warn(warning);
+        }
         block_on(client.call(operations::drain_node(node)))?;
         Ok(Ack::new(format!("{node} takes no more units, and leaves after its running ones")))
     }
@@ -151,11 +155,13 @@ impl Service {
 
     /// The message is the user's new token.
     pub(crate) fn add_user(&self, name: &str, request: &UserRequest) -> Result<Ack, Error> {
-        let (client, days) = (self.client(Operation::AddUser)?, request.days);
+        let client = self.client(Operation::AddUser)?;
+        let days = request.days;
         if !(1..=TOKEN_DAYS_MAX).contains(&days) {
             return Err(Error::Usage(format!("--days {days}: expected 1 to {TOKEN_DAYS_MAX}")));
         }
-        let (token, until) = (new_token()?, Moment(Clock::start().now().0 + days * DAY_MILLIS));
+        let token = new_token()?;
+        let until = Moment(Clock::start().now().0 + days * DAY_MILLIS);
         let user = User { rights: request.role, token: Digest::of(token.as_bytes()), until };
         block_on(client.call(operations::set_user(name, &user)))?;
         let until = moment::minute(until);
@@ -178,7 +184,8 @@ impl Service {
                 written.missing
             ));
         }
-        let (file, size) = (file.display(), bytes_text(written.bytes));
+        let file = file.display();
+        let size = bytes_text(written.bytes);
         Ok(Ack::new(format!(
             "{file}: {} studies and {} blobs, {size}",
             written.studies, written.blobs

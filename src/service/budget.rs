@@ -95,7 +95,8 @@ pub(super) fn check_extension(
     budget: &Budget,
     warn: impl Fn(&str),
 ) -> Result<(), Error> {
-    let (study, before) = (&recorded.study, recorded.study.creation.spec.budget);
+    let study = &recorded.study;
+    let before = recorded.study.creation.spec.budget;
     let exited = study.trials.iter().filter(|trial| trial.exit.is_some()).count();
     let outlasts_programs = exited > 0 && budget.epochs > before.epochs;
     let is_enqueued = orders::waiting(&recorded.folder)
@@ -161,7 +162,8 @@ pub(super) fn expect_more(
     budget: &Budget,
     has_work: bool,
 ) -> Result<(), Error> {
-    let (study, title) = (&recorded.study, recorded.title());
+    let study = &recorded.study;
+    let title = recorded.title();
     let refuse = |why: String| Err(Error::Usage(format!("{title} {why}")));
     let seconds = |millis: u64| millis.div_ceil(1000);
     match study.phase {
@@ -194,7 +196,8 @@ pub(super) fn expect_more(
             refuse("has reached its target, expected another --target or none".to_owned())
         }
         Phase::Ended(_) if !has_work => {
-            let (trials, epochs) = (study.trials.len(), study.creation.spec.budget.epochs);
+            let trials = study.trials.len();
+            let epochs = study.creation.spec.budget.epochs;
             if Population::of(&study.creation.spec).is_some() {
                 return refuse(format!(
                     "is a population that has trained for its {epochs} epochs and cannot grow, expected \

@@ -41,7 +41,8 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub(super) fn new(mut recorded: Recorded, version: Version) -> Self {
-        let (past, records) = (Past::of(&recorded.entries), recorded.entries.len() as u64);
+        let past = Past::of(&recorded.entries);
+        let records = recorded.entries.len() as u64;
         recorded.forget_entries();
         // A journal that could not be copied was read under its lock, which others need.
         recorded.lock = None;
@@ -49,11 +50,12 @@ impl Snapshot {
     }
 
     pub(super) fn extend(&mut self, entries: Vec<Entry>) -> Result<(), Error> {
-        entries.into_iter().try_for_each(|entry| {
+        for entry in entries {
             self.records += 1;
             self.past.add(&entry);
-            self.recorded.apply(entry)
-        })
+            self.recorded.apply(entry)?;
+        }
+        Ok(())
     }
 }
 
@@ -143,7 +145,8 @@ impl Service {
         let mut known = locked(&self.cache.overviews);
         let runs = runs_in(runs)?.into_iter().filter(|run| archived || !run.label().archived);
         let overview = |folder: RunFolder| {
-            let (path, version) = (folder.path().to_owned(), Version::of_run(&folder));
+            let path = folder.path().to_owned();
+            let version = Version::of_run(&folder);
             if let Some((_, overview)) = known.get(&path).filter(|(last, _)| *last == version) {
                 return Some(overview.clone());
             }

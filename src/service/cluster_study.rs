@@ -130,7 +130,8 @@ impl StudyHandle for ClusterStudy {
     /// From all nodes: a trial may have run on several.
     fn log(&self, trial: u32, follow: bool, out: &mut dyn FnMut(&str)) -> Result<bool, Error> {
         let Self { client, name } = self;
-        let (mut offsets, mut node) = (BTreeMap::new(), None);
+        let mut offsets = BTreeMap::new();
+        let mut node = None;
         loop {
             let is_over = !follow || block_on(client.study(name))?.phase == StudyPhase::Ended;
             let mut parts = block_on(client.log(name, trial, &offsets))?;

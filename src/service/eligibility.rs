@@ -61,7 +61,9 @@ pub(super) fn check_nodes(
 /// The names of the workers outside the numerics class that the leader will choose, if any.
 fn outside_largest_class(workers: &[&NodeInfo], nodes: &[NodeInfo]) -> Option<String> {
     let mut slots: BTreeMap<&str, u32> = BTreeMap::new();
-    workers.iter().for_each(|node| *slots.entry(&node.numerics).or_default() += node.slots);
+    for node in workers.iter() {
+        *slots.entry(&node.numerics).or_default() += node.slots;
+    }
     let leads = |class| nodes.iter().any(|it| it.role == Role::Leader && it.numerics == class);
     let (largest, _) = slots.into_iter().max_by_key(|(class, slots)| (*slots, leads(*class)))?;
     let others = workers.iter().filter(|node| node.numerics != largest);

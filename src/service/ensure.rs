@@ -33,7 +33,8 @@ impl Service {
     /// Finds the study for `file`: `first`, or `first` with a numeric suffix if the data has changed.
     pub(crate) fn ensure(&self, file: &StudyFile, first: &StudyRef) -> Result<Ensured, Error> {
         python_host::require_for_file(file)?;
-        let (mut data, mut outdated) = (None, None);
+        let mut data = None;
+        let mut outdated = None;
         for number in 1_u64.. {
             let name = numbered(first, number);
             let handle = self.open(Operation::BeginStudy, &name)?;
@@ -112,7 +113,8 @@ fn has_not_started(error: &Error) -> bool {
 
 /// The trials and epochs that `file` states beyond those of the study.
 fn larger_budget(file: &StudyFile, study: &Study) -> Option<ExtendRequest> {
-    let (spec, trials) = (&study.creation.spec, study.trials_max().max(study.trials.len() as u64));
+    let spec = &study.creation.spec;
+    let trials = study.trials_max().max(study.trials.len() as u64);
     let grid = spec.search.space.grid_len().filter(|_| spec.search.sampler == SamplerKind::Grid);
     let larger = |key: &str, wanted: Option<u32>, current: u64| {
         let wanted = wanted.filter(|it| file.stated.contains(key) && u64::from(*it) > current);

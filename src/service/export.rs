@@ -71,7 +71,8 @@ impl Service {
         out: Option<&Path>,
         follow: bool,
     ) -> Result<Exported, Error> {
-        let (handle, format) = (self.open(Operation::ExportTables, study)?, request.format);
+        let handle = self.open(Operation::ExportTables, study)?;
+        let format = request.format;
         if format == ExportFormat::Mlflow && out.is_some() {
             return Err(Error::Usage(
                 "--out does not apply to MLflow, which writes no files".to_owned(),
@@ -138,7 +139,9 @@ impl Service {
     ) -> Result<Option<Mlflow>, Error> {
         let expected = |what: &str| Error::Usage(format!("--follow: expected {what}"));
         let mut watching = handle.follow()?;
-        let (study, entries, mut mlflow) = (watching.study(), watching.entries(), None);
+        let study = watching.study();
+        let entries = watching.entries();
+        let mut mlflow = None;
         let mut listener: Box<dyn Progress> = match format {
             ExportFormat::Tensorboard => {
                 let out = out.ok_or_else(|| expected("--out DIR for the files"))?;
@@ -164,7 +167,8 @@ impl Service {
         recorded: &Recorded,
         followed: Option<Mlflow>,
     ) -> Result<String, Error> {
-        let (server, name) = (server()?, study.name());
+        let server = server()?;
+        let name = study.name();
         let mlflow = match followed {
             Some(mlflow) => mlflow,
             None => {
@@ -176,7 +180,9 @@ impl Service {
         handle.provide_best(recorded)?;
         let last = recorded.entries.last().map_or(0, |entry| entry.at.0);
         let warnings = mlflow.finish(&recorded.study, &recorded.folder, last, Duration::MAX);
-        warnings.map_err(Error::Untold)?.iter().for_each(|warning| self.warn(warning));
+        for warning in warnings.map_err(Error::Untold)?.iter() {
+            self.warn(warning);
+        }
         Ok(format!("{server} has {name}"))
     }
 }

@@ -66,7 +66,8 @@ pub(crate) async fn fetch(
     };
     patiently(async || client.nodes().await, again).await?;
     let remote = RemoteStudy::read(Arc::clone(client), name).await?;
-    let (folder, study) = (RunFolder::at(path), &remote.study);
+    let folder = RunFolder::at(path);
+    let study = &remote.study;
     let lock = begin(&folder, &remote)?;
     replace_journal(&folder, &remote.entries).await?;
     let store = Arc::new(BlobStore::open(&folder.blobs())?);
@@ -161,7 +162,9 @@ fn leave_results(
     warn: impl Fn(&str),
 ) -> Result<(), Error> {
     let recorded = Recorded::read_locked(folder, lock)?;
-    let (folder, study, facts) = (&recorded.folder, &recorded.study, recorded.facts()?);
+    let folder = &recorded.folder;
+    let study = &recorded.study;
+    let facts = recorded.facts()?;
     let ended = matches!(study.phase, Phase::Ended(_));
     write_tables(folder, study, &facts)?;
     let best = study.best().map(|(_, best)| best.state);

@@ -57,7 +57,8 @@ impl Service {
     ) -> Result<T, Error> {
         let recorded = handle.read()?;
         let digest = |prefix: &str| request_digest(prefix, request);
-        let (mut key, mut pending) = (self.idempotency_key.clone(), None);
+        let mut key = self.idempotency_key.clone();
+        let mut pending = None;
         if let (None, Some(scope)) = (&key, handle.retry_scope()) {
             let name = digest(&format!("{scope} {:?}", self.caller.name())).to_string();
             let fresh = new_token()?;

@@ -96,7 +96,9 @@ impl Service {
         let Ok(result) = serde_json::from_str::<Result<T, Failure>>(&reply) else {
             return Err(failed(io::Error::other(format!("{reply}\n{stderr}").trim_end())));
         };
-        stderr.lines().for_each(|line| self.warn(line.strip_prefix(PREFIX).unwrap_or(line)));
+        for line in stderr.lines() {
+            self.warn(line.strip_prefix(PREFIX).unwrap_or(line));
+        }
         result.map_err(Error::Relayed)
     }
 

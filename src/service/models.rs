@@ -76,7 +76,8 @@ impl Service {
         trial: u32,
         last: bool,
     ) -> Result<Weights, Error> {
-        let (handle, mut tried) = (self.open(Operation::DownloadWeights, study)?, Vec::new());
+        let handle = self.open(Operation::DownloadWeights, study)?;
+        let mut tried = Vec::new();
         while tried.len() < ATTEMPTS_MAX {
             let digest = self.view(Operation::DownloadWeights, study, |it| {
                 let trial = it.recorded.study.trial(TrialId(trial));
@@ -97,7 +98,8 @@ impl Service {
         let recorded = self.open(Operation::VerifyTrial, study)?.acquire()?;
         let best = recorded.study.trial(TrialId(trial)).and_then(|trial| trial.best);
         recorded.bring(best.map(|best| best.state).into_iter())?;
-        let (file, facts) = (recorded.study_file(&self.registry)?, recorded.facts()?);
+        let file = recorded.study_file(&self.registry)?;
+        let facts = recorded.facts()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
         let execution =
             local_execution(&recorded.study.creation, &file, &facts, blobs, &self.registry)?;
@@ -134,7 +136,8 @@ impl Service {
     ) -> Result<(), Error> {
         let recorded = self.open(Operation::VerifyTrial, study)?.acquire()?;
         let verifier = Verifier::of_run(recorded, &self.registry)?;
-        let (own, study) = (verifier.own_class()?, verifier.study());
+        let own = verifier.own_class()?;
+        let study = verifier.study();
         if study.numerics.iter().chain(&study.other_numerics).any(|class| *class != own) {
             self.warn(&format!(
                 "this run was computed, at least in part, in another numerics class: {}\n\
@@ -153,7 +156,9 @@ impl Service {
             None if trials.is_empty() => out("no trial yet: nothing to verify".to_owned()),
             None => {}
         }
-        let (mut different, mut unchecked, count) = (0, 0, trials.len());
+        let mut different = 0;
+        let mut unchecked = 0;
+        let count = trials.len();
         for trial in trials {
             out(match verifier.verify(trial, own)? {
                 Verdict::Equal(units) => format!("{trial}: {units} units, every bit equal"),

@@ -75,7 +75,8 @@ impl Service {
         };
         let missing =
             newest.iter().take(PREFETCHED).map(study).filter(|it| !self.cache.contains(it));
-        let (missing, service) = (missing.collect::<Vec<_>>(), self.clone());
+        let missing = missing.collect::<Vec<_>>();
+        let service = self.clone();
         if !missing.is_empty() {
             // An error recurs when the study is requested.
             let load = move |study| drop(service.view(Operation::ShowStudy, &study, |_| Ok(())));
@@ -98,7 +99,8 @@ impl Service {
         request: &TrialsRequest,
     ) -> Result<Trials, Error> {
         let Trials { mut sheet, spec } = self.view(Operation::ListTrials, study, |it| {
-            let (study, facts) = (&it.recorded.study, it.recorded.facts()?);
+            let study = &it.recorded.study;
+            let facts = it.recorded.facts()?;
             let rows = if request.pareto { ranking::front } else { ranking::trials };
             let sheet = rows(study, &facts.metrics(study));
             Ok(Trials { sheet, spec: study.creation.spec.clone() })

@@ -32,8 +32,10 @@ impl Service {
         let client = self.client(Operation::BeginStudy)?;
         let (down, nodes): (Vec<NodeInfo>, _) =
             block_on(client.nodes())?.into_iter().partition(|node| node.state == NodeState::Left);
-        let (mut local, mut readers) = (LocalShards::default(), Readers::new());
-        let (mut remarks, mut notes) = (Vec::new(), Vec::new());
+        let mut local = LocalShards::default();
+        let mut readers = Readers::new();
+        let mut remarks = Vec::new();
+        let mut notes = Vec::new();
         let arranged = arrange(file, &mut remarks, |key, pattern| {
             let failed = |why: String| wrong(file, key, format!("{pattern}: {why}"));
             let requests =
@@ -170,8 +172,8 @@ fn ask(
     block_on(async {
         let mut asking = JoinSet::new();
         for (asked, register) in requests {
-            let (client, request) =
-                (Arc::clone(client), ShardsRequest { pattern: asked.1.clone(), register });
+            let client = Arc::clone(client);
+            let request = ShardsRequest { pattern: asked.1.clone(), register };
             asking.spawn(async move {
                 client.shards(&asked.0, &request).await.map(|answer| (asked, answer))
             });

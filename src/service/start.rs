@@ -81,7 +81,9 @@ impl Service {
         self.caller.authorize(Operation::CheckStudy)?;
         let (understood, too_large) = self.analyse_locally(file, data_of, tell)?;
         too_large.map_or(Ok(()), |why| Err(Error::Unfit(why)))?;
-        doubts(&understood).iter().for_each(|doubt| self.warn(doubt));
+        for doubt in doubts(&understood).iter() {
+            self.warn(doubt);
+        }
         Ok(understood)
     }
 
@@ -95,8 +97,11 @@ impl Service {
         self.caller.authorize(Operation::BeginStudy)?;
         let (understood, too_large) = self.analyse_locally(file, None, tell)?;
         // The trials that fit may still find the best model.
-        doubts(&understood).iter().chain(&too_large).for_each(|warning| self.warn(warning));
-        let (table, runs) = (data_table(&understood), self.runs().unwrap_or(Path::new(RUNS)));
+        for warning in doubts(&understood).iter().chain(&too_large) {
+            self.warn(warning);
+        }
+        let table = data_table(&understood);
+        let runs = self.runs().unwrap_or(Path::new(RUNS));
         let mut prepared =
             understood.prepare(placement.run.and_then(Path::parent).unwrap_or(runs))?;
         let (folder, lock) = choose_folder(&mut prepared, placement.run, runs, placement.new)?;

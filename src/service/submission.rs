@@ -161,7 +161,8 @@ impl Submission {
 /// Waits until a study's data is fully replicated, or replication has stalled for `patience`.
 /// Returns the number of missing replicas, if the cluster reports it.
 async fn await_copies(client: &Client, name: &str, patience: Duration) -> Option<u64> {
-    let (mut least, mut since) = (None, Instant::now());
+    let mut least = None;
+    let mut since = Instant::now();
     loop {
         let study = client.study(name).await.ok();
         if study.as_ref().is_some_and(|study| study.phase == StudyPhase::Ended) {

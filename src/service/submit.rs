@@ -72,7 +72,8 @@ impl Service {
         }
         let find_shards = |file: &StudyFile| self.find_shards(file, !stored.is_empty());
         let understood = self.analyse(file, options.data_of.as_deref(), tell, &find_shards)?;
-        let (spec, has_folds) = (&understood.spec, understood.problem.folds.is_some());
+        let spec = &understood.spec;
+        let has_folds = understood.problem.folds.is_some();
         let is_nested = spec.models.0.iter().any(|model| model.contains_key(NESTED));
         let is_renamed = spec.search.space.domains.keys().any(|name| own_name(name) != name);
         let is_new = has_folds || spec.average.is_some() || spec.search.prunes_by_front.is_some();
@@ -104,13 +105,16 @@ impl Service {
         {
             return Err(Error::Unfit(format!("{}: {why}, or a node that has more", node.name)));
         }
-        doubts(&understood).iter().for_each(|doubt| self.warn(doubt));
+        for doubt in doubts(&understood).iter() {
+            self.warn(doubt);
+        }
         let mut prepared = understood.prepare(&std::env::temp_dir())?;
         if let Some(device) = device {
             prepared.creation.spec.scheduling.get_or_insert_default().device =
                 Some(device.to_string());
         }
-        let (search, slots) = (&mut prepared.creation.spec.search, live_slots(&nodes));
+        let search = &mut prepared.creation.spec.search;
+        let slots = live_slots(&nodes);
         search.fit_lag(slots);
         if search.adaptation.is_some()
             && stored.is_empty()
@@ -157,7 +161,8 @@ impl Service {
         {
             self.warn(&advice);
         }
-        let (study, Upload { blobs, bytes, .. }) = (sent.study, sent.upload);
+        let study = sent.study;
+        let Upload { blobs, bytes, .. } = sent.upload;
         Ok(Submitted { study: study.name, id: study.id, blobs, bytes, data_lacking: sent.lacking })
     }
 }
@@ -165,7 +170,8 @@ impl Service {
 impl Service {
     /// Keeps a study's original snapshot if files were only added since, such as its own output.
     fn keep_snapshot(&self, snapshot: &mut Option<Vec<u8>>, study: &Study) -> Result<(), Error> {
-        let (name, code) = (&study.creation.spec.name, study.creation.manifest.code);
+        let name = &study.creation.spec.name;
+        let code = study.creation.manifest.code;
         let Some((new, code)) = snapshot.as_ref().zip(code) else { return Ok(()) };
         let has_failed = matches!(study.phase, Phase::Ended(_)) && study.best().is_none();
         if has_failed || Digest::of(new) == code.digest {

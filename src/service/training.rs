@@ -122,7 +122,9 @@ async fn drive(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
         report(&last.to_string());
     }
     let study = run_to_rest(run, view).await;
-    run.site.machine.iter().for_each(|machine| machine.shut_down());
+    for machine in run.site.machine.iter() {
+        machine.shut_down();
+    }
     if let Some(address) = &run.file.run.webhook {
         tell_webhook(address, &run.folder.path().display().to_string(), &study).unwrap_or_else(
             |why| {
@@ -140,7 +142,8 @@ async fn drive(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
 
 /// Runs the study until it ends or pauses, and leaves its results in the folder.
 async fn run_to_rest(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error> {
-    let (mut study, mut mlflow) = (run.study.clone(), None);
+    let mut study = run.study.clone();
+    let mut mlflow = None;
     let pending = orders::waiting(&run.folder).into_iter().collect::<Result<Vec<_>, _>>()?;
     if !matches!(study.phase, Phase::Ended(_)) || !pending.is_empty() {
         // Callers have already checked this, unless the journal was lost or a request has just
@@ -171,7 +174,9 @@ async fn run_to_rest(run: &OpenRun, view: Arc<dyn View>) -> Result<Study, Error>
             let path = run.folder.path().display();
             vec![format!("{error}; `wallaby export {path} --format mlflow` logs what is missing")]
         });
-        warnings.iter().for_each(|warning| report(warning));
+        for warning in warnings.iter() {
+            report(warning);
+        }
     }
     Ok(study)
 }
@@ -180,7 +185,8 @@ type Listeners = Vec<Box<dyn Progress>>;
 
 /// The metrics file and the trackers that follow the study.
 fn listeners(run: &OpenRun, entries: &[Entry]) -> Result<(Listeners, Option<Mlflow>), Error> {
-    let (study, folder) = (&run.study, &run.folder);
+    let study = &run.study;
+    let folder = &run.folder;
     let metrics = run.facts.metrics(study);
     let mut all: Listeners = vec![Box::new(MetricsFile::open(folder, study, &metrics)?)];
     if run.file.run.tensorboard {
@@ -308,9 +314,9 @@ async fn obey_others(
     // A failed node reports its own error.
     while obey(&folder, &studies, study).await.is_ok() {
         let unreadable = orders::waiting(&folder).into_iter().filter_map(Result::err);
-        unreadable
-            .filter(|it| reported.insert(it.to_string()))
-            .for_each(|it| report(&it.to_string()));
+        for it in unreadable.filter(|it| reported.insert(it.to_string())) {
+            report(&it.to_string());
+        }
         tokio::select! {
             () = tokio::time::sleep(orders::LOOK) => {}
             _ = &mut over => return,
@@ -361,7 +367,8 @@ async fn pause_on_signals(
 
 /// Prints warnings about the run that is starting, and notifies the frontend.
 fn announce(run: &OpenRun, numerics: Digest, view: &dyn View) {
-    let (study, slots) = (&run.study, run.site.slots);
+    let study = &run.study;
+    let slots = run.site.slots;
     if study.numerics.last().is_some_and(|before| *before != numerics) {
         report(&format!(
             "the numerics class changes after unit {} (another CPU, device or release): the study \
@@ -380,7 +387,8 @@ fn announce(run: &OpenRun, numerics: Digest, view: &dyn View) {
             spec.budget = budget;
         }
     }
-    let (trials, epochs) = (spec.trials_max(), spec.budget.epochs);
+    let trials = spec.trials_max();
+    let epochs = spec.budget.epochs;
     let ended = study.trials.iter().filter(|trial| trial.end.is_some()).count() as u64;
     let limit =
         study.lag_limit().map(|limit| spec.budget.lag.map_or(limit, |lag| lag.saturating_add(1)));

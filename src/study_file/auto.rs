@@ -70,7 +70,8 @@ impl StudyFile {
 }
 
 fn choose(root: &mut Table, problem: &Problem, rows: usize) {
-    let (inputs, width) = (&problem.inputs, problem.inputs.width());
+    let inputs = &problem.inputs;
+    let width = problem.inputs.width();
     let values = rows * (width.numbers + width.categories) * inputs.steps.max(1) as usize;
     let is_table = inputs.image.is_none() && inputs.steps <= 1;
     let families = match () {
@@ -88,7 +89,8 @@ fn choose(root: &mut Table, problem: &Problem, rows: usize) {
         inner(root, &[section]).is_some_and(|it| keys.iter().any(|key| it.contains_key(*key)))
     };
     let validates = is_set("data", &["validation", "split", "folds", "partitions"]);
-    let (has_space, has_policy) = (is_set("search", &["space"]), is_set("search", &["policy"]));
+    let has_space = is_set("search", &["space"]);
+    let has_policy = is_set("search", &["policy"]);
     // A handful of groups or times may not fill the folds.
     let is_plain = !is_set("data", &["time", "group"]);
     if !validates

@@ -73,7 +73,7 @@ pub(crate) fn seconds_of(text: &str) -> Option<u64> {
             rest = after;
         }
     }
-    Some(total).filter(|_| rest.is_empty() && !text.is_empty())
+    (rest.is_empty() && !text.is_empty()).then_some(total)
 }
 
 #[cfg(test)]

@@ -54,10 +54,9 @@ pub(super) fn check(section: &Section<'_>, is_class: bool, report: &mut Report) 
         field.wrong("expected it only with model.class or model.worker", report);
     }
     let mut refuse = |is_refused: &dyn Fn(&str) -> bool, problem: &str| {
-        section
-            .fields()
-            .filter(|(key, _)| is_refused(key))
-            .for_each(|(_, field)| field.remark(problem, report));
+        for (_, field) in section.fields().filter(|(key, _)| is_refused(key)) {
+            field.remark(problem, report);
+        }
     };
     if files.is_some() {
         refuse(

@@ -78,7 +78,8 @@ impl DataSection {
     /// Restores the defaults of a stored study, whose document has only the keys that were set. A
     /// release that changes one of these values must write the new one into the document.
     pub(crate) fn pin_defaults(&mut self, partitions: u32) {
-        let (spec, is_default) = (&mut self.spec, |key| !self.given.contains_key(key));
+        let spec = &mut self.spec;
+        let is_default = |key| !self.given.contains_key(key);
         spec.partitions = Some(partitions);
         if is_default("validation") {
             spec.validation = HeldBack::Share(0.2);
@@ -110,7 +111,8 @@ impl DataSection {
 
     /// The first key whose value differs.
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
-        let (ours, theirs) = (self.canonical(), other.canonical());
+        let ours = self.canonical();
+        let theirs = other.canonical();
         let mut keys = ours.keys().chain(theirs.keys());
         keys.find(|key| ours.get(*key) != theirs.get(*key)).cloned()
     }
@@ -153,7 +155,8 @@ pub(super) fn check(
             report.add(node.origin, "data", None, problem, None);
         }
         let nowhere = Source { folder: PathBuf::from(folder), ..Source::default() };
-        let (spec, layout) = (DataSpec::of(nowhere), Layout::Preprocessed);
+        let spec = DataSpec::of(nowhere);
+        let layout = Layout::Preprocessed;
         return DataSection { spec, layout, replicas: None, given: Map::new() };
     }
     section.refuse_unknown(report);
@@ -166,8 +169,10 @@ pub(super) fn check(
     let mut columns = |key| {
         section.get(key).filter(|it| !is_checked(it)).and_then(|field| column(&field, report))
     };
-    let (target, time, group, split) =
-        (columns("target"), columns("time"), columns("group"), columns("split"));
+    let target = columns("target");
+    let time = columns("time");
+    let group = columns("group");
+    let split = columns("split");
     let mut whole = |key, range, default| {
         section.get(key).and_then(|field| field.whole(range, report)).unwrap_or(default)
     };
@@ -432,7 +437,8 @@ fn size(field: &Field<'_>, report: &mut Report) -> Option<[u32; 2]> {
         && let [height, width] = &sides[..]
     {
         let mut side = |side| field.item(side).whole(1..=SIDE_MAX, report);
-        let (height, width) = (side(height), side(width));
+        let height = side(height);
+        let width = side(width);
         return Some([height?, width?]);
     }
     field.wrong("expected height and width, such as [64, 64]", report);

@@ -154,7 +154,8 @@ fn range(parameter: &Parameter, field: &Field<'_>, report: &mut Report) -> Optio
         }
         Some(bound)
     };
-    let (low, high) = (bound("low"), bound("high"));
+    let low = bound("low");
+    let high = bound("high");
     let scale = scale(&section, report);
     let points = section.get("points").and_then(|field| field.whole(1..=POINTS_MAX as u32, report));
     match (low?, high?) {

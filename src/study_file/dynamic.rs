@@ -19,7 +19,8 @@ pub(super) fn set_defaults(root: &mut Table) {
         Content::List(items) => Some(items.len()),
         _ => Some(1),
     };
-    let (metrics, directions) = (count("metric"), count("direction"));
+    let metrics = count("metric");
+    let directions = count("direction");
     let objectives = metrics.or(directions).unwrap_or(1);
     if metrics.is_none() {
         let names: Vec<String> = match objectives {

@@ -22,7 +22,9 @@ pub(super) fn excerpt(text: &str, line: u32, at: usize, key: Option<&str>) -> Op
 /// The span of the value at `at`: a string, a bare value, or the part of a list or table on this
 /// line.
 fn token(line: &str, at: usize) -> Range<usize> {
-    let (mut depth, mut quote, mut is_escaped) = (0, None, false);
+    let mut depth = 0;
+    let mut quote = None;
+    let mut is_escaped = false;
     for (offset, letter) in line[at..].char_indices() {
         match (quote, letter) {
             _ if std::mem::take(&mut is_escaped) => {}

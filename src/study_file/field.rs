@@ -109,7 +109,8 @@ impl<'a> Field<'a> {
         };
         let fitting = number.filter(|number| range.contains(number));
         if fitting.is_none() {
-            let (low, high) = (range.start(), range.end());
+            let low = range.start();
+            let high = range.end();
             self.wrong(format!("expected an integer from {low} to {high}"), report);
         }
         fitting
@@ -136,5 +137,5 @@ impl<'a> Field<'a> {
 /// The name of `meaning` in the table.
 pub(crate) fn word_for<T: PartialEq>(words: &Words<T>, meaning: &T) -> &'static str {
     let found = words.iter().find(|(_, other)| other == meaning);
-    found.map(|(word, _)| *word).expect("every meaning has a word in its table")
+    found.map(|(name, _)| *name).expect("every value has a name in its table")
 }

@@ -27,7 +27,8 @@ type SyntaxError = (Origin, String);
 pub(super) fn parse(text: &str) -> Result<Node, SyntaxError> {
     let lines = LineIndex::of(text);
     let parsed = parse_to_ast(text, &CollectOptions::default(), &STRICT).map_err(|error| {
-        let (place, message) = (error.range().start, in_lower_case(&error.kind().to_string()));
+        let place = error.range().start;
+        let message = in_lower_case(&error.kind().to_string());
         let expected = match toml_tree::is_toml(text) {
             true => "JSON; this is TOML, which needs a file name that ends in .toml",
             false => "JSON",

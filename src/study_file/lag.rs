@@ -21,7 +21,9 @@ pub(super) const SLOTS: &str = "slots";
 /// trials.
 pub(super) fn check(section: &Section<'_>, search: &mut Search, trials: u32, report: &mut Report) {
     let arrives = matches!(search.policy, PolicyKind::Asha { .. });
-    let (order, lag, rule) = (section.get("order"), section.get("lag"), section.get("lag_rule"));
+    let order = section.get("order");
+    let lag = section.get("lag");
+    let rule = section.get("lag_rule");
     let is_named = order.as_ref().and_then(|field| field.word(INPUTS, report));
     if let (Some(field), Some(true), true) = (&order, is_named, arrives) {
         field.wrong(

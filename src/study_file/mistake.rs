@@ -52,8 +52,13 @@ impl fmt::Display for Mistake {
             (None, true) => {}
         }
         f.write_str(&self.problem)?;
-        self.hint.iter().try_for_each(|hint| write!(f, "; did you mean {hint}?"))?;
-        self.excerpt.iter().try_for_each(|excerpt| write!(f, "\n{excerpt}"))
+        if let Some(hint) = &self.hint {
+            write!(f, "; did you mean {hint}?")?;
+        }
+        if let Some(excerpt) = &self.excerpt {
+            write!(f, "\n{excerpt}")?;
+        }
+        Ok(())
     }
 }
 

@@ -60,7 +60,8 @@ impl ModelSection<'_> {
         let all: Vec<&'static str> = self.families.iter().map(|family| family.name).collect();
         space.domains.entry(FAMILY.to_owned()).or_insert_with(|| Domain::Choice(names(&all)));
         for parameter in space.domains.keys().filter(|parameter| *parameter != FAMILY) {
-            let (having, parameter) = (self.having(parameter), parameter.clone());
+            let having = self.having(parameter);
+            let parameter = parameter.clone();
             let conditions = space.conditions.get(&parameter).into_iter().flatten();
             if having.len() < all.len() && !conditions.clone().any(|it| it.parameter == FAMILY) {
                 let condition = Condition { parameter: FAMILY.to_owned(), values: names(&having) };
@@ -206,7 +207,9 @@ fn parameters(
                          expected families that agree on it",
                         parameter.name
                     );
-                    named.into_iter().for_each(|field| field.wrong(problem.as_str(), report));
+                    if let Some(field) = named {
+                        field.wrong(problem.as_str(), report);
+                    }
                 }
             }
         }

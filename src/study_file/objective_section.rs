@@ -71,7 +71,8 @@ impl ObjectiveSection {
             false => expected,
         };
         for metric in self.metrics.iter().filter(|metric| !known.contains(&metric.as_str())) {
-            let (value, expected) = (Some(format!("{metric:?}")), expected.clone());
+            let value = Some(format!("{metric:?}"));
+            let expected = expected.clone();
             report.add(self.origins[0], "objective.metric", value, expected, None);
         }
         if let Some((alias, task)) = self.loss_alias
@@ -143,7 +144,8 @@ pub(super) fn check(
 ) -> ObjectiveSection {
     let section = Section::of(root, "objective", report);
     section.refuse_unknown(report);
-    let (metric, direction) = (section.get("metric"), section.get("direction"));
+    let metric = section.get("metric");
+    let direction = section.get("direction");
     let limits = section.get("limits");
     let origin =
         |field: &Option<Field<'_>>| field.as_ref().map_or(Origin::File, |field| field.node.origin);
@@ -223,7 +225,8 @@ fn check_lengths(
     if let Some(field) = metric.filter(|_| metrics.len() > OBJECTIVES_MAX as usize) {
         field.remark(format!("expected at most {OBJECTIVES_MAX} metrics"), report);
     }
-    let (given, wanted) = (objective.directions.len(), metrics.len().max(1));
+    let given = objective.directions.len();
+    let wanted = metrics.len().max(1);
     if let Some(field) = direction.filter(|_| given > 0 && given != wanted) {
         let problem = format!("{given} directions, expected {wanted}, one for each metric");
         field.remark(problem, report);

@@ -36,7 +36,8 @@ fn settle_parameters(root: &mut Table) {
         let entries = inner(root, path).into_iter().flatten();
         entries.map(|(name, node)| (name.clone(), is_overridden(node))).collect()
     };
-    let (fixed, searched) = (said(MODEL), said(SPACE));
+    let fixed = said(MODEL);
+    let searched = said(SPACE);
     for (name, fixed) in fixed {
         match (fixed, searched.get(&name)) {
             (true, Some(false)) => remove(root, SPACE, &name),

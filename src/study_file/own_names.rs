@@ -45,7 +45,9 @@ pub(super) fn settle(root: &mut Table, families: &[Declared], report: &mut Repor
     }
     let groups: Vec<(String, Node)> = space.extract_if(.., |_, node| is_group(node)).collect();
     let mut members = Vec::new();
-    groups.iter().for_each(|(name, node)| flatten(name, node, &mut members, report));
+    for (name, node) in groups.iter() {
+        flatten(name, node, &mut members, report);
+    }
     for (name, node) in groups.iter().filter(|(name, _)| name.contains('.')) {
         refuse_dot(name, node, report);
     }

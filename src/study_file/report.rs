@@ -27,7 +27,9 @@ impl Report {
         problem: impl Into<String>,
         hint: Option<String>,
     ) {
-        let (file, key, problem) = (self.file.clone(), key.to_owned(), problem.into());
+        let file = self.file.clone();
+        let key = key.to_owned();
+        let problem = problem.into();
         self.mistakes.push(Mistake {
             file,
             origin,

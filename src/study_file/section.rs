@@ -281,7 +281,8 @@ impl<'a> Section<'a> {
         match root.get(name) {
             Some(node) => Self::inside(&Field { key: name.to_owned(), node }, report),
             None => {
-                let (key, origin) = (name.to_owned(), Origin::File);
+                let key = name.to_owned();
+                let origin = Origin::File;
                 Self { key, origin, table: &EMPTY, broken: false }
             }
         }
@@ -289,7 +290,8 @@ impl<'a> Section<'a> {
 
     /// The table in `field`. Reports an error if it is not a table.
     pub(crate) fn inside(field: &Field<'a>, report: &mut Report) -> Self {
-        let (key, origin) = (field.key.clone(), field.node.origin);
+        let key = field.key.clone();
+        let origin = field.node.origin;
         match &field.node.content {
             Content::Table(table) => Self { key, origin, table, broken: false },
             _ => {

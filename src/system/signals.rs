@@ -17,7 +17,8 @@ impl Signals {
     /// An I/O error.
     pub(crate) fn listen() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
-        let (interrupt, terminate) = (SignalKind::interrupt(), SignalKind::terminate());
+        let interrupt = SignalKind::interrupt();
+        let terminate = SignalKind::terminate();
         Ok(Self { interrupt: signal(interrupt)?, terminate: signal(terminate)? })
     }
 

@@ -31,7 +31,8 @@ mod tests {
     #[test]
     fn a_link_stays_a_link_and_a_device_a_device() {
         let root = tempfile::tempdir().unwrap();
-        let (file, link) = (root.path().join("file"), root.path().join("link"));
+        let file = root.path().join("file");
+        let link = root.path().join("link");
         fs::write(&file, "old").unwrap();
         std::os::unix::fs::symlink("file", &link).unwrap();
         write_out(&link, b"new").unwrap();

@@ -69,8 +69,9 @@ impl Mlflow {
     /// Starts the thread, with `name` as the parent run's name. Records arrive through
     /// [`Mlflow::listener`].
     pub(crate) fn start(url: &str, name: &str, study: &Study) -> Self {
-        let ((events, queue), (running, stopped), (done, outcome)) =
-            (channel(), channel(), channel());
+        let (events, queue) = channel();
+        let (running, stopped) = channel();
+        let (done, outcome) = channel();
         let export = Export {
             url: url.to_owned(),
             experiment: study.creation.spec.name.clone(),
@@ -106,7 +107,9 @@ impl Mlflow {
             matches!(study.phase, Phase::Ended(_)).then_some(Event::Finished { at }),
         ];
         // If the thread has exited, its error is received below.
-        last.into_iter().flatten().for_each(|event| drop(self.events.send(event)));
+        for event in last.into_iter().flatten() {
+            drop(self.events.send(event));
+        }
         drop((self.events, self.running));
         self.outcome.recv_timeout(timeout).unwrap_or_else(|_| {
             Err(format!("MLflow has not taken everything within {} s", timeout.as_secs()))
@@ -130,13 +133,16 @@ impl Export {
                 "{TRACKING_URI}={url}: expected a URL such as http://127.0.0.1:5000"
             ));
         }
-        let (server, mut events) = (Server::at(&self.url), queue.iter().peekable());
+        let server = Server::at(&self.url);
+        let mut events = queue.iter().peekable();
         // The start time distinguishes this run from others of the same study.
         let Some(started) = events.peek().map(Event::at) else { return Ok(Vec::new()) };
         let identity = format!("{:.16}-{started}", self.fingerprint);
         let open = || Runs::open(&server, &self.experiment, &self.name, identity.clone(), started);
         let mut runs = self.through_outages(open).map_err(|it| it.message)?;
-        let (mut keys, mut warnings, mut rejected) = (Keys::default(), Vec::new(), Vec::new());
+        let mut keys = Keys::default();
+        let mut warnings = Vec::new();
+        let mut rejected = Vec::new();
         for event in events {
             let mut is_retry = false;
             let result = self.through_outages(|| {
@@ -197,7 +203,8 @@ impl Progress for Listener {
             _ => {
                 let Some((trial, result)) = validated(study, entry) else { return };
                 let metrics = result.metrics.iter().map(|(name, value)| (name.clone(), *value));
-                let (trial, epoch) = (trial.id.0, result.epoch.0);
+                let trial = trial.id.0;
+                let epoch = result.epoch.0;
                 Event::Validated { trial, epoch, metrics: metrics.collect(), at }
             }
         };

@@ -104,7 +104,10 @@ fn remove_old(folder: &Path) -> std::io::Result<()> {
         entries(folder).filter(|entry| entry.file_name().to_string_lossy().starts_with("trial-"));
     let files = trials.flat_map(|trial| entries(&trial.path())).chain(entries(folder));
     let old: Vec<PathBuf> = files.map(|entry| entry.path()).filter(|path| is_ours(path)).collect();
-    old.iter().try_for_each(fs::remove_file)
+    for path in &old {
+        fs::remove_file(path)?;
+    }
+    Ok(())
 }
 
 impl Progress for TensorBoard {

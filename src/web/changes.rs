@@ -79,7 +79,8 @@ impl Streams {
 
     async fn feed(self, service: Service, study: Option<StudyRef>, sender: Sender<&'static str>) {
         let mut ended = self.ended.subscribe();
-        let (mut last, mut sent) = (None, Instant::now());
+        let mut last = None;
+        let mut sent = Instant::now();
         while !*ended.borrow_and_update() {
             let version = Some(self.version(&service, study.as_ref()).await);
             if version != last || sent.elapsed() >= HEARTBEAT {

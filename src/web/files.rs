@@ -66,7 +66,8 @@ async fn keep(
         block_in_place(|| remove_old(&folder));
     }
     let mut file = AtomicFile::unique_in(&folder).map_err(failed)?;
-    let (mut digest, mut length) = (blake3::Hasher::new(), 0);
+    let mut digest = blake3::Hasher::new();
+    let mut length = 0;
     while let Some(frame) = body.frame().await {
         let frame =
             frame.map_err(|error| Problem::new(StatusCode::BAD_REQUEST, error.to_string()))?;

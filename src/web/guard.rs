@@ -79,7 +79,8 @@ impl Guard {
 
     /// For a node's dashboard.
     pub(super) fn of_users(port: u16, encrypts: bool, cluster: Served, service: Service) -> Self {
-        let (client, known) = (Box::new(cluster.client), Mutex::default());
+        let client = Box::new(cluster.client);
+        let known = Mutex::default();
         let keys = Keys::Users { client, known, sessions: Sessions(cluster.session_key) };
         Self { port, encrypts, keys: Arc::new(keys), service }
     }
@@ -215,7 +216,8 @@ struct Sessions([u8; 32]);
 impl Sessions {
     /// The user whose token or session this is.
     fn visitor(&self, given: &str, users: &BTreeMap<String, User>) -> Option<Visitor> {
-        let (token, now) = (Digest::of(given.as_bytes()), Clock::start().now());
+        let token = Digest::of(given.as_bytes());
+        let now = Clock::start().now();
         let by_token = users.iter().find(|(_, user)| user.token == token);
         let ((name, user), session_end) = match by_token {
             Some(found) => (found, None),
@@ -224,7 +226,8 @@ impl Sessions {
             })?,
         };
         let is_over = user.until <= now;
-        let (name, rights) = (Some(name.clone()), user.rights);
+        let name = Some(name.clone());
+        let rights = user.rights;
         (!is_over).then_some(Visitor { name, rights, session_end })
     }
 
@@ -271,7 +274,8 @@ pub(super) async fn check(
         "/favicon.ico" => return Ok(StatusCode::NO_CONTENT.into_response()),
         _ => {}
     }
-    let (uri, is_question) = (request.uri().clone(), request.method() == Method::GET);
+    let uri = request.uri().clone();
+    let is_question = request.method() == Method::GET;
     let tokens: Vec<String> =
         guard.tokens(request.headers()).into_iter().map(str::to_owned).collect();
     let has_token = !tokens.is_empty();
@@ -287,7 +291,8 @@ pub(super) async fn check(
             }
             "/session" => {
                 let nonce = new_token()?;
-                let (session, answer) = (guard.session(&visitor, HANDOVER), guard.answer(&nonce));
+                let session = guard.session(&visitor, HANDOVER);
+                let answer = guard.answer(&nonce);
                 let told = json!({"session": session, "nonce": nonce, "answer": answer});
                 return Ok(Json(told).into_response());
             }

@@ -26,14 +26,15 @@ impl Document {
     }
 
     pub(super) fn add_get<Q: JsonSchema, R: Reply>(&mut self, operation: Operation) {
-        let (fields, response) =
-            (request_schema::<Q>()["properties"].take(), R::describe(&mut self.types));
+        let fields = request_schema::<Q>()["properties"].take();
+        let response = R::describe(&mut self.types);
         let parameters = fields.as_object().into_iter().flatten().map(query_parameter).collect();
         self.add(operation, response)["parameters"] = parameters;
     }
 
     pub(super) fn add_post<Q: JsonSchema, R: Reply>(&mut self, operation: Operation) {
-        let (schema, response) = (request_schema::<Q>(), R::describe(&mut self.types));
+        let schema = request_schema::<Q>();
+        let response = R::describe(&mut self.types);
         let described = self.add(operation, response);
         if rest_route(operation).has_idempotency_key {
             let description =

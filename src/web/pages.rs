@@ -67,7 +67,8 @@ async fn study(
     let About(about) = about;
     // The library loads asynchronously, so that the page can request the study meanwhile.
     let library = address("library", html::LIBRARY);
-    let (common, figures) = (address("common", COMMON), address("figures", &html::scripts()));
+    let common = address("common", COMMON);
+    let figures = address("figures", &html::scripts());
     let scripts = format!(
         "<script async id=\"library\" src=\"{library}\"></script>\n<script src=\"{common}\"></script>\n\
          <script src=\"{figures}\"></script>\n"

@@ -48,7 +48,7 @@ impl From<Error> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let status = StatusCode::from_u16(self.status).expect("it was made from a status");
+        let status = StatusCode::from_u16(self.status).expect("the status came from a StatusCode");
         (status, [(header::CONTENT_TYPE, "application/problem+json")], Json(self)).into_response()
     }
 }

@@ -56,7 +56,8 @@ impl Encrypted {
             let mut listener = listener;
             while !sender.is_closed() {
                 let (stream, peer) = Listener::accept(&mut listener).await;
-                let (acceptor, sender) = (acceptor.clone(), sender.clone());
+                let acceptor = acceptor.clone();
+                let sender = sender.clone();
                 tokio::spawn(async move {
                     if let Ok(Ok(stream)) = timeout(HANDSHAKE, acceptor.accept(stream)).await {
                         let _ = sender.send((stream, peer)).await;

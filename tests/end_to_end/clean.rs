@@ -33,7 +33,8 @@ fn what_is_left_of_a_run_that_ended_answers_and_verifies_as_before() {
         let arguments = ["predict", "runs/small-1", "--data", "classes.csv"];
         sandbox.wallaby(&arguments).finish().expect(0).out
     };
-    let (answers, hashes) = (predict(), sandbox.hashes("runs/small-1"));
+    let answers = predict();
+    let hashes = sandbox.hashes("runs/small-1");
     let cleaned = clean(&sandbox, &["--yes"]);
     assert_eq!((&cleaned[0]["removed"], &cleaned[1]["removed"]), (&true.into(), &false.into()));
     assert_eq!(blobs(&sandbox, "runs/small-1"), 1, "the state of the best model");

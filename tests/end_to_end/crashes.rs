@@ -106,7 +106,8 @@ fn a_kill_between_the_first_files_of_a_run_is_no_obstacle() {
     let sandbox = Sandbox::new();
     let expected = sandbox.undisturbed(&[]);
     let text = |name: &str| sandbox.read(&format!("undisturbed/{name}"));
-    let (study, about) = (text("study.json"), text("run.json").replace("true", "false"));
+    let study = text("study.json");
+    let about = text("run.json").replace("true", "false");
     // In the order in which they are written.
     for (at, files) in [
         [("run.lock", ""), ("study.json.new", &study[..9])].as_slice(),
@@ -118,7 +119,9 @@ fn a_kill_between_the_first_files_of_a_run_is_no_obstacle() {
     .enumerate()
     {
         let run = format!("run-{at}");
-        files.iter().for_each(|(name, text)| sandbox.write(&format!("{run}/{name}"), text));
+        for (name, text) in files.iter() {
+            sandbox.write(&format!("{run}/{name}"), text);
+        }
         sandbox.run(&run, &[]);
         assert_eq!(sandbox.hashes(&run), expected);
     }

@@ -73,8 +73,8 @@ fn auto_averages_families_and_gives_the_same_trials_after_a_kill_on_other_slots(
     assert_eq!(sandbox.hashes("killed"), expected);
     let best = best(&sandbox, "killed");
     assert!(best["ensemble"].as_array().unwrap().len() > 1, "{best}");
-    let (test, predicted) =
-        (best["test"]["rmse"].as_f64().unwrap(), rmse(&sandbox, "killed", "test.csv"));
+    let test = best["test"]["rmse"].as_f64().unwrap();
+    let predicted = rmse(&sandbox, "killed", "test.csv");
     assert!((predicted - test).abs() < 1e-4 && test < 0.35, "{predicted}: {best}");
     sandbox.wallaby(&["verify", "killed", "--trial", "1"]).finish().expect(0);
     sandbox.wallaby(&["extend", "killed", "--trials", "+1"]).finish().expect(0);

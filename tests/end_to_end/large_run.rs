@@ -130,7 +130,8 @@ impl Log {
 
     fn unit(&mut self, trial: u32, step: u32, place: Place) {
         let Size { epochs, partitions, .. } = self.size;
-        let (epoch, visited) = (step / (partitions + 1) + 1, step % (partitions + 1));
+        let epoch = step / (partitions + 1) + 1;
+        let visited = step % (partitions + 1);
         let validates = visited == partitions;
         let visit = Step::Train(PartitionId((trial + visited) % partitions));
         let unit = Unit {
@@ -141,7 +142,8 @@ impl Log {
         let millis = if validates { 250 } else { 700 + (noise(trial as usize, 90) * 290.0) as u64 };
         self.push(place.started + millis, Record::UnitCommitted(commit(unit, place, millis, step)));
         if validates {
-            let (trial, epoch) = (unit.trial, unit.epoch);
+            let trial = unit.trial;
+            let epoch = unit.epoch;
             let decision = Decision::Continue;
             self.push(place.started + millis, Record::EpochDecided { trial, epoch, decision });
         }
@@ -182,7 +184,8 @@ fn commit(unit: Unit, place: Place, millis: u64, step: u32) -> Commit {
 fn runs_of_all_sizes() {
     let runs = std::path::PathBuf::from(std::env::var("WALLABY_RUNS").unwrap());
     for trials in [100, 1_000, 10_000] {
-        let (sandbox, name) = (Sandbox::new(), format!("trials-{trials}"));
+        let sandbox = Sandbox::new();
+        let name = format!("trials-{trials}");
         write(&sandbox, &name, Size { trials, epochs: 10, partitions: 4, slots: 4 }, |_| {});
         fs::create_dir_all(runs.join(&name)).unwrap();
         for file in ["run.json", "journal.redb"] {

@@ -53,7 +53,8 @@ fn signal(sandbox: &Sandbox, name: &str) {
 fn last_screen(finished: &Finished) -> String {
     let mut terminal = Parser::new(ROWS, COLUMNS, 0);
     terminal.process(finished.out.as_bytes());
-    let (screen, out) = (terminal.screen(), &finished.out);
+    let screen = terminal.screen();
+    let out = &finished.out;
     assert_eq!(out.rfind("\x1b[?25").map(|at| &out[at..at + 6]), Some("\x1b[?25h"), "{out:?}");
     assert_eq!(screen.cursor_position().1, 0, "{out:?}");
     screen.contents()
@@ -166,7 +167,9 @@ fn a_process_that_dies_leaves_the_cursor_shown_and_below_its_last_frame_if_that_
         let Some(invocation) = on_terminal(&sandbox, run, "") else { return };
         let mut process = invocation.faults(faults).start();
         await_frame(&mut process, "slot 0  trial ");
-        name.iter().for_each(|name| signal(&sandbox, name));
+        for name in name.iter() {
+            signal(&sandbox, name);
+        }
         let finished = process.finish();
         // It may die in the middle of a frame.
         if finished.out.ends_with("\x1b[?25h") {

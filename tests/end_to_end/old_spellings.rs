@@ -14,7 +14,8 @@ fn standardize_is_scaling_and_folder_is_the_base_of_the_path() {
         sandbox.run(run, &["--set", setting]);
         sandbox.hashes(run)
     };
-    let (scaled, unscaled) = (sandbox.undisturbed(&[]), hashes("a", "data.scaling=none"));
+    let scaled = sandbox.undisturbed(&[]);
+    let unscaled = hashes("a", "data.scaling=none");
     assert_ne!(scaled, unscaled);
     assert_eq!(hashes("b", "data.standardize=false"), unscaled);
     assert_eq!(hashes("c", "data.standardize=true"), scaled);

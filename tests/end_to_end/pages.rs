@@ -125,7 +125,8 @@ fn every_key_of_a_study_is_documented() {
             [one] => format!("all but {one}"),
             _ => having.join(", "),
         };
-        let (expected, default) = (parameter.accepts.expected(), &parameter.default);
+        let expected = parameter.accepts.expected();
+        let default = &parameter.default;
         let help = parameter.help.trim_end_matches('.');
         text += &format!("| `{name}` | {expected} | `{default}` | {having} | {help} |\n");
     }
@@ -150,7 +151,8 @@ fn keys_of_user_code(programs: &[Declared]) -> String {
         // The parameter without a name stands for the user's own hyperparameters.
         for parameter in program.parameters.iter().filter(|parameter| !parameter.name.is_empty()) {
             if program.program == Some(parameter.name) {
-                let (expected, help) = (parameter.accepts.expected(), parameter.help);
+                let expected = parameter.accepts.expected();
+                let help = parameter.help;
                 let help = help.trim_end_matches('.');
                 rows += &format!("| `model.{}` | {expected} |  | {help} |\n", parameter.name);
             } else {

@@ -18,7 +18,8 @@ fn predict(sandbox: &Sandbox, run: &str, data: &str) -> String {
 
 /// The fraction of predictions that equal the label in the last column.
 fn accuracy(answers: &str, data: &str) -> f64 {
-    let (answers, data) = (rows(answers), rows(data));
+    let answers = rows(answers);
+    let data = rows(data);
     assert_eq!(answers.len(), data.len());
     let right = answers.iter().zip(&data).filter(|(a, d)| a[0] == d[d.len() - 1]).count();
     right as f64 / data.len() as f64
@@ -112,7 +113,8 @@ fn values_come_in_the_units_of_the_target() {
     let error = |(answer, row): (&csv::StringRecord, &csv::StringRecord)| {
         (answer[0].parse::<f64>().unwrap() - row[2].parse::<f64>().unwrap()).abs()
     };
-    let (answers, data) = (rows(&answers), rows(&data));
+    let answers = rows(&answers);
+    let data = rows(&data);
     let errors: f64 = answers.iter().zip(&data).map(error).sum();
     assert!(errors / 200.0 < 20.0, "mean error {}", errors / 200.0);
 }

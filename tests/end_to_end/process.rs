@@ -179,7 +179,8 @@ impl Process {
         }
         // Both streams are closed, so the process is exiting.
         let status = self.child.wait().unwrap();
-        let (out, err) = (std::mem::take(&mut self.seen), std::mem::take(&mut self.complaints));
+        let out = std::mem::take(&mut self.seen);
+        let err = std::mem::take(&mut self.complaints);
         Finished { status, out, err }
     }
 }

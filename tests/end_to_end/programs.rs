@@ -119,7 +119,9 @@ fn nothing_is_left_of_a_program_when_wallaby_is_killed() {
     );
     std::fs::write(sandbox.path("study.toml"), study).unwrap();
     let mut first = sandbox.wallaby(&["run", "study.toml", "--run", "run", "--json"]).start();
-    (0..4).for_each(|_| drop(first.await_event("unit_committed")));
+    for _ in 0..4 {
+        drop(first.await_event("unit_committed"));
+    }
     assert!(running("271828") > 0);
     first.kill();
     let began = Instant::now();
@@ -243,12 +245,16 @@ fn a_network_in_pytorch_hops_and_ends_in_the_same_bits() {
     };
     run("one", "1").finish().expect(0);
     let mut killed = run("two", "2").start();
-    (0..4).for_each(|_| drop(killed.await_event("unit_committed")));
+    for _ in 0..4 {
+        drop(killed.await_event("unit_committed"));
+    }
     killed.kill();
     run("two", "2").finish().expect(0);
     assert_eq!(sandbox.hashes("one"), sandbox.hashes("two"));
     sandbox.wallaby(&["verify", "one"]).finish().expect(0);
     // One process trains all trials here, but each trial has its own log.
-    (0..3).for_each(|trial| assert!(sandbox.path(format!("one/logs/trial-{trial}.txt")).exists()));
+    for trial in 0..3 {
+        assert!(sandbox.path(format!("one/logs/trial-{trial}.txt")).exists());
+    }
     assert!(best(&sandbox, "one")["objective"].as_f64().unwrap() > 0.9);
 }

@@ -22,7 +22,8 @@ fn commands_tell_the_same_of_a_study_of_a_cluster_as_of_a_run() {
         assert_eq!(of("small"), of("runs/mine"), "{command:?}");
     }
     let best = |run| dev.json(&["best", run, "--json"]);
-    let (there, here) = (best("small"), best("runs/mine"));
+    let there = best("small");
+    let here = best("runs/mine");
     for field in ["trial", "objective", "weights_blake3", "config"] {
         assert_eq!(there[field], here[field], "{field}");
     }
@@ -142,7 +143,8 @@ fn a_fetched_study_is_a_run_folder_that_needs_no_cluster() {
     refused.complains("holds another run of this study");
     dev.end();
     for name in ["trials.csv", "study.json", "best/config.json"] {
-        let (theirs, mine) = (format!("runs/theirs/{name}"), format!("runs/mine/{name}"));
+        let theirs = format!("runs/theirs/{name}");
+        let mine = format!("runs/mine/{name}");
         assert_eq!(sandbox.read(&theirs), sandbox.read(&mine), "{name}");
     }
     // Also without the source of the data.

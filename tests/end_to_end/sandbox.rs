@@ -119,7 +119,8 @@ impl Sandbox {
     pub(crate) fn copy(&self, from: &str, to: &str) {
         fs::create_dir_all(self.path(to)).unwrap();
         for name in self.list(from) {
-            let (source, copy) = (format!("{from}/{name}"), format!("{to}/{name}"));
+            let source = format!("{from}/{name}");
+            let copy = format!("{to}/{name}");
             if self.path(&source).is_dir() {
                 self.copy(&source, &copy);
             } else {

@@ -35,7 +35,8 @@ fn early_stopping_stops_some_trials_and_ranks_them_all() {
         let set = format!("search.policy={policy}");
         let study = studied(&sandbox, &["--set", &set, "--set", "budget.trials=12"]);
         let ended = |end: End| study.trials.iter().filter(|t| t.end.as_ref() == Some(&end)).count();
-        let (stopped, completed) = (ended(End::Stopped), ended(End::Completed));
+        let stopped = ended(End::Stopped);
+        let completed = ended(End::Completed);
         assert!(stopped > 0 && completed > 0, "{policy}: {stopped} stopped, {completed} completed");
         assert_eq!(stopped + completed, 12);
         assert!(study.trials.iter().all(|trial| !trial.results.is_empty()));
@@ -74,7 +75,8 @@ fn sobol_points_differ_from_random_ones_and_are_as_reproducible() {
 fn a_line_with_noise_is_learned_by_regression() {
     let sandbox = Sandbox::new();
     let row = |row: usize| {
-        let (x, y) = (noise(row, 0), noise(row, 1));
+        let x = noise(row, 0);
+        let y = noise(row, 1);
         format!("{x:.5},{y:.5},{:.5}\n", 3.0 * x - 2.0 * y + 0.01 * noise(row, 2))
     };
     sandbox.write("classes.csv", "x,y,label\n".to_owned() + &(0..300).map(row).collect::<String>());

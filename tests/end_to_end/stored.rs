@@ -65,12 +65,13 @@ fn assert_whole_by(wallaby: impl Fn(&str) -> Finished, sandbox: &Sandbox, name: 
     let expected = |file: &str| read(file).replace("running", "unfinished");
     wallaby(&format!("export {at} --format json --out tables"));
     for table in ["trials.json", "epochs.json"] {
-        let (now, then) = (json(&sandbox.read(&format!("tables/{table}"))), json(&expected(table)));
+        let now = json(&sandbox.read(&format!("tables/{table}")));
+        let then = json(&expected(table));
         assert!(extends(&now, &then), "{name}: {now}\nwas {then}");
     }
     assert_eq!(wallaby(&format!("hashes {at}")).out, expected("hashes"), "{name}");
-    let (now, then) =
-        (json(&wallaby(&format!("best {at} --json")).out), json(&expected("best.json")));
+    let now = json(&wallaby(&format!("best {at} --json")).out);
+    let then = json(&expected("best.json"));
     for key in ["trial", "epoch", "metrics", "config", "state_blake3"] {
         assert!(extends(&now[key], &then[key]), "{name}: {now}\nwas {then}");
     }
@@ -98,7 +99,8 @@ fn assert_close(now: &str, then: &str) {
 fn assert_continued(sandbox: &Sandbox, name: &str, at: &str, trials: usize) {
     succeed(sandbox, &format!("export {at} --format json --out tables"));
     let rows = |path: &str| json(&sandbox.read(path)).as_array().unwrap().clone();
-    let (all, epochs) = (rows("tables/trials.json"), rows("tables/epochs.json"));
+    let all = rows("tables/trials.json");
+    let epochs = rows("tables/epochs.json");
     assert_eq!(all.len(), trials, "{name}");
     assert!(all.iter().all(|it| it["end"] == "completed" || it["end"] == "stopped"), "{all:?}");
     for then in rows(&format!("expected/{name}/epochs.json")) {

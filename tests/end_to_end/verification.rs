@@ -15,7 +15,9 @@ fn rewrite(sandbox: &Sandbox, run: &str, change: impl Fn(&mut Record)) {
     let path = sandbox.path(run).join("journal.redb");
     let (records, _) = read_journal(&path).unwrap();
     let mut entries: Vec<Entry> = entries_of(StudyId(0), &records).unwrap();
-    entries.iter_mut().for_each(|entry| change(&mut entry.record));
+    for entry in entries.iter_mut() {
+        change(&mut entry.record);
+    }
     fs::remove_file(&path).unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let (journal, _) = Journal::open(&path, NodeId(1)).await.unwrap();

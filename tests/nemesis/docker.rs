@@ -29,7 +29,8 @@ pub(crate) fn missing() -> Option<String> {
             return Some("no Docker engine answers".to_owned());
         }
         // The processes and networks of a remote engine are out of reach.
-        let (engine, host) = (output("docker", &["info", "--format", "{{.Name}}"]), uname());
+        let engine = output("docker", &["info", "--format", "{{.Name}}"]);
+        let host = uname();
         if engine != host {
             return Some(format!("the Docker engine is on {engine:?}, this is {host:?}"));
         }

@@ -70,10 +70,13 @@ fn on(stand: &Arc<Stand>, plan: &Plan) -> Outcome {
     let began = await_that(DEADLINE, || watch.seen().commits() > 0);
     assert!(began, "no unit within {DEADLINE:?}:\n{}", stand.logs());
     let origin = std::time::Instant::now();
-    let (happened, missed) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+    let happened = Mutex::new(Vec::new());
+    let missed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for step in &plan.steps {
-            let (watch, happened, missed) = (&watch, &happened, &missed);
+            let watch = &watch;
+            let happened = &happened;
+            let missed = &missed;
             scope.spawn(move || {
                 if let Err(why) = happen(stand, watch, step, origin, happened) {
                     missed.lock().unwrap().push(format!("{}: {why}", step.fault.name()));
@@ -91,7 +94,9 @@ fn on(stand: &Arc<Stand>, plan: &Plan) -> Outcome {
     let mut wrong = missed.into_inner().unwrap();
     // In a random plan, some faults target nodes that another fault has already taken down.
     if plan.is_random && wrong.len() * 5 <= plan.steps.len() {
-        wrong.iter().for_each(|it| println!("{}: did not happen: {it}", plan.name));
+        for it in wrong.iter() {
+            println!("{}: did not happen: {it}", plan.name);
+        }
         wrong.clear();
     }
     let standstill = standstill(&seen, &happened).saturating_sub(seen.jumped());
@@ -172,7 +177,8 @@ fn happen(
         return Err("there was nobody whom it could hit");
     };
     let nodes: Vec<String> = active.hit.iter().map(|it| it.node.clone()).collect();
-    let (done, led) = (active.done, nodes.contains(&leader));
+    let done = active.done;
+    let led = nodes.contains(&leader);
     if step.fault.is_instant() {
         await_that(Duration::from_secs(30), || runs_anew(stand, &before, &nodes));
     } else if !matches!(step.fault, Fault::Scale(..)) {

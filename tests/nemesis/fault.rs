@@ -138,17 +138,18 @@ fn hit(fault: Fault, all: &[Container], roles: Roles<'_>) -> Option<Vec<Containe
         }
         Fault::Scale(..) => Some(Vec::new()),
         Fault::Cut(a, b) | Fault::OneWay(a, b) => {
-            let (a, b) = (one(&a)?, one(&b)?);
+            let a = one(&a)?;
+            let b = one(&b)?;
             (a.address.is_some() && b.address.is_some()).then(|| vec![a, b])
         }
-        Fault::Down(it)
-        | Fault::Pause(it)
-        | Fault::Disconnect(it)
-        | Fault::Loss(it)
-        | Fault::SlowLink(it)
-        | Fault::Throttle(it)
-        | Fault::DiskFull(it)
-        | Fault::Wipe(it) => one(&it).map(|it| vec![it]),
+        Fault::Down(target)
+        | Fault::Pause(target)
+        | Fault::Disconnect(target)
+        | Fault::Loss(target)
+        | Fault::SlowLink(target)
+        | Fault::Throttle(target)
+        | Fault::DiskFull(target)
+        | Fault::Wipe(target) => one(&target).map(|container| vec![container]),
     }
 }
 
@@ -206,7 +207,9 @@ impl Active<'_> {
                 self.compose(&["down"]) & self.scale(self.hit.len() as u32 - VOTERS)
             }
             Fault::Wipe(_) => {
-                self.hit.iter().for_each(|it| self.wipe(it));
+                for it in &self.hit {
+                    self.wipe(it);
+                }
                 true
             }
         }

@@ -148,7 +148,8 @@ fn a_fault_every_twenty_seconds_costs_less_than_a_tenth_and_no_memory() {
     assert!(goodput >= 0.9, "goodput {goodput:.3}, expected at least 0.9");
     for told in report::memory(&outcome) {
         let size = |key: &str| told[key].as_f64().unwrap();
-        let (early, late) = (size("second_quarter_mib"), size("last_quarter_mib"));
+        let early = size("second_quarter_mib");
+        let late = size("last_quarter_mib");
         assert!(late < early * 1.2 + 10.0, "the memory grows: {told}");
     }
 }

@@ -224,7 +224,8 @@ pub(crate) fn minorities(happened: &[Happened]) -> Vec<(u64, u64)> {
     let mut stretches = Vec::new();
     for (at, one) in all.iter().enumerate() {
         for other in all.iter().skip(at + 1).filter(|other| other.nodes != one.nodes) {
-            let (from, to) = (one.began.max(other.began), one.undone.min(other.undone));
+            let from = one.began.max(other.began);
+            let to = one.undone.min(other.undone);
             // Entries in flight when the second voter failed may still be committed.
             if from + SETTLED_MS < to {
                 stretches.push((from + SETTLED_MS, to));

@@ -50,7 +50,9 @@ impl Plan {
     /// A plan without faults, as a baseline.
     pub(crate) fn undisturbed(study: Duration, trainers: u32) -> Self {
         let name = format!("undisturbed {} s on {} nodes", study.as_secs(), 3 + trainers);
-        let (steps, small_disk, is_random) = (Vec::new(), false, false);
+        let steps = Vec::new();
+        let small_disk = false;
+        let is_random = false;
         Self { name, steps, trainers, small_disk, study, trials: TRIALS, is_random, is_timed: true }
     }
 
@@ -151,7 +153,8 @@ pub(crate) fn random(seed: u64, length: Duration, every: Duration) -> Plan {
         Step { at, fault: drawn(draw), lasts: seconds(2 + pick(draw, "lasts", 9)) }
     });
     let study = length + seconds(15);
-    let (name, steps) = (format!("random-{seed}"), steps.collect());
+    let name = format!("random-{seed}");
+    let steps = steps.collect();
     Plan { name, steps, is_random: true, ..Plan::undisturbed(study, 2) }
 }
 

@@ -37,7 +37,8 @@ pub(crate) fn table(outcomes: &[(Outcome, u64)]) -> String {
                 0 => format!("{extra:+.1} s | {verdict}"),
                 _ => " | ".to_owned(),
             };
-            let (detected, running) = (time(detected), time(running));
+            let detected = time(detected);
+            let running = time(running);
             let fault = words(happened);
             let _ =
                 writeln!(text, "| {run} | {fault} | {detected} | {running} | {redone} | {last} |");
@@ -102,7 +103,8 @@ pub(crate) fn memory(outcome: &Outcome) -> Vec<Json> {
             (mib / part.len() as f64 * 10.0).round() / 10.0
         };
         let most = sizes.iter().map(|(_, size)| *size).max()? / 1024;
-        let (early, late) = (mean(&sizes[quarter..2 * quarter]), mean(&sizes[3 * quarter..]));
+        let early = mean(&sizes[quarter..2 * quarter]);
+        let late = mean(&sizes[3 * quarter..]);
         Some(json!({"node": node, "seconds": seconds, "second_quarter_mib": early,
             "last_quarter_mib": late, "most_mib": most}))
     });

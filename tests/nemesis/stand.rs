@@ -40,7 +40,10 @@ pub(crate) struct Container {
 impl Container {
     /// The API address, if the container is running and connected.
     pub(crate) fn api(&self) -> Option<String> {
-        let address = self.address.as_ref().filter(|_| self.pid != 0)?;
+        if self.pid == 0 {
+            return None;
+        }
+        let address = self.address.as_ref()?;
         Some(format!("{address}:7701"))
     }
 }
@@ -97,7 +100,8 @@ impl Stand {
     /// Keeps the small tmpfs volume mounted while its node restarts, using a container whose node
     /// waits forever for voters.
     fn hold_small_disk(&self) {
-        let (secret, volume) = (self.secret(), self.volume("small"));
+        let secret = self.secret();
+        let volume = self.volume("small");
         let mounts = [format!("{}:/secret:ro", secret.display()), format!("{volume}:/held")];
         let mut hold = docker(&["run", "-d", "--network", "none", "--name", &self.holder()]);
         for mount in &mounts {
@@ -281,7 +285,8 @@ fn container(told: &Json, nodes: &mut BTreeMap<String, String>) -> Container {
     let networks = told["NetworkSettings"]["Networks"].as_object();
     let addresses = networks.into_iter().flat_map(|all| all.values());
     let address = addresses.map(|network| text(&network["IPAddress"])).find(|it| !it.is_empty());
-    let (id, host) = (text(&told["Id"]), text(&told["Config"]["Hostname"]));
+    let id = text(&told["Id"]);
+    let host = text(&told["Config"]["Hostname"]);
     let pid = told["State"]["Pid"].as_u64().unwrap_or_default() as u32;
     if let Some(node) = data_folder(pid).and_then(|folder| node_of(&folder)) {
         nodes.insert(id.clone(), node);

@@ -89,7 +89,8 @@ fn picture(outcome: &Outcome) -> String {
     for happened in &outcome.happened {
         for node in &happened.nodes {
             let Some(y) = y(node) else { continue };
-            let (x, end) = (scale.x(happened.began), scale.x(happened.healed));
+            let x = scale.x(happened.began);
+            let end = scale.x(happened.healed);
             let words = escape(&words(happened));
             let _ = write!(
                 svg,
@@ -141,7 +142,8 @@ fn units(svg: &mut String, outcome: &Outcome, scale: &Scale, y: impl Fn(&str) ->
     for (at, commit) in commits(&outcome.seen) {
         let node = commit.slot.node.0;
         let Some(top) = y(&outcome.seen.label(node)) else { continue };
-        let (x, end) = (scale.x(commit.started.0), scale.x(at.0));
+        let x = scale.x(commit.started.0);
+        let end = scale.x(at.0);
         let middle = top + ROW / 2.0;
         if let Some((from_x, from_y, _)) = last.get(&commit.unit.trial).filter(|it| it.2 != node) {
             let _ = write!(hops, "M{from_x:.1} {from_y:.0}L{x:.1} {middle:.0}");
@@ -178,9 +180,11 @@ fn leaders(
     let all: Vec<(u64, (u64, u64))> = terms.into_iter().collect();
     for (place, (term, (at, leader))) in all.iter().enumerate() {
         let until = all.get(place + 1).map_or(scale.to, |(_, (at, _))| *at);
-        let (x, end) = (scale.x(*at), scale.x(until));
+        let x = scale.x(*at);
+        let end = scale.x(until);
         if let Some(y) = y(&outcome.seen.label(*leader)) {
-            let (y, width) = (y + ROW - 5.0, (end - x).max(1.0));
+            let y = y + ROW - 5.0;
+            let width = (end - x).max(1.0);
             let _ = write!(
                 svg,
                 "<rect class=leader x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=3 />"

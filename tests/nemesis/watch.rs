@@ -94,8 +94,8 @@ pub(crate) struct Watch {
 impl Watch {
     /// Starts observing a study.
     pub(crate) fn start(stand: &Arc<Stand>, study: &str) -> Self {
-        let (seen, over) =
-            (Arc::new(Mutex::new(Seen::default())), Arc::new(AtomicBool::new(false)));
+        let seen = Arc::new(Mutex::new(Seen::default()));
+        let over = Arc::new(AtomicBool::new(false));
         let secret = Secret::read(&stand.secret()).unwrap();
         let peers = Peers::new(Arc::new(Identity::new(&secret).unwrap()));
         let eye =
@@ -166,7 +166,8 @@ impl Eye {
     }
 
     fn note_memory(&self, containers: &[Container], passed: Duration) {
-        let (at, mut seen) = (now(), self.seen());
+        let at = now();
+        let mut seen = self.seen();
         seen.looks.push((at, passed.as_millis() as u64));
         for it in containers {
             let status = std::fs::read_to_string(format!("/proc/{}/status", it.pid));
@@ -183,7 +184,8 @@ impl Eye {
         let mut asked = JoinSet::new();
         for it in containers {
             let Some(api) = it.api() else { continue };
-            let (peers, witness) = (self.peers.clone(), it.node.clone());
+            let peers = self.peers.clone();
+            let witness = it.node.clone();
             asked.spawn(async move { ask(peers, api, witness).await });
         }
         let told = asked.join_all().await;
@@ -216,7 +218,9 @@ impl Eye {
                 seen.voters = voters.iter().map(|voter| voter.name.clone()).collect();
             }
             // Non-voters do not know the term.
-            if let Some(leader) = leader.filter(|_| *term > 0) {
+            if *term > 0
+                && let Some(leader) = *leader
+            {
                 seen.leads.push((*at, *id, *term, leader));
             }
         }

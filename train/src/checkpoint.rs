@@ -154,7 +154,8 @@ impl<'a> Checkpoint<'a> {
             return Err(CheckpointError::Kind { name, found: view.dtype().to_string() });
         }
         if view.shape() != expected {
-            let (found, expected) = (view.shape().to_vec(), expected.to_vec());
+            let found = view.shape().to_vec();
+            let expected = expected.to_vec();
             return Err(CheckpointError::Shape { name, found, expected });
         }
         let (numbers, _) = view.data().as_chunks::<4>();
@@ -196,7 +197,8 @@ fn same(kind: &'static str, found: &str, expected: &str) -> Result<(), Checkpoin
     if found == expected {
         return Ok(());
     }
-    let (found, expected) = (found.to_owned(), expected.to_owned());
+    let found = found.to_owned();
+    let expected = expected.to_owned();
     Err(CheckpointError::Mismatch { kind, found, expected })
 }
 
@@ -246,7 +248,9 @@ pub(crate) fn digest_of(
     add(&steps.to_le_bytes());
     for (name, view) in tensors {
         add(name.as_bytes());
-        view.shape().iter().for_each(|length| add(&(*length as u64).to_le_bytes()));
+        for length in view.shape().iter() {
+            add(&(*length as u64).to_le_bytes());
+        }
         add(view.data());
     }
     hasher.finalize().to_string()

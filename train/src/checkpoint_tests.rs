@@ -87,7 +87,7 @@ fn the_weights_alone_are_a_clean_file() {
     assert_eq!(names.keys().collect::<Vec<_>>(), [&"layers.0.bias", &"layers.0.weight"]);
     let (_, metadata) = SafeTensors::read_metadata(&bytes).unwrap();
     assert_eq!(metadata.metadata().as_ref().unwrap().len(), 1);
-    assert!(weights_only(&bytes).is_err(), "weights alone are no state");
+    assert!(weights_only(&bytes).is_err(), "weights alone are not a checkpoint");
 }
 
 proptest! {

@@ -85,7 +85,8 @@ fn check_with(
 ) -> Result<(), ConformanceError> {
     check_parameters(&family.parameters())?;
     let size = ImageSize { height: 4, width: 3, channels: 2 };
-    let (mut taken, mut refusal) = (false, Ok(()));
+    let mut taken = false;
+    let mut refusal = Ok(());
     for (problem, whole) in [
         synthetic::classification(1, 192, 5, 3),
         synthetic::regression(1, 192, 5),
@@ -134,7 +135,8 @@ fn check_problem(
     whole: &Partition,
 ) -> Result<(), ConformanceError> {
     let config = complete(&family.parameters(), config);
-    let (partitions, progress) = (synthetic::cut(whole, 3), Progress::default());
+    let partitions = synthetic::cut(whole, 3);
+    let progress = Progress::default();
     let trial = Trial { family, device, config, problem, partitions, progress };
     trial.is_steady()?;
     trial.learns(whole)?;
@@ -242,7 +244,8 @@ impl Trial<'_> {
         let unit = self.unit(1, Some(&state));
         let [whole, stopped] = [Progress::default(), Progress::default()];
         let result = run(&Unit { progress: &whole, ..unit })?;
-        let (done, expected) = (whole.done(), whole.expected());
+        let done = whole.done();
+        let expected = whole.expected();
         if done == 0 || done != expected {
             return Err(ConformanceError::BatchesUntold { step, done, expected });
         }

@@ -34,7 +34,8 @@ impl<'a> Models<'a> {
     /// `None` for a checkpoint of a single model.
     pub(crate) fn of(state: &'a [u8]) -> Option<Result<Self, CheckpointError>> {
         let read = |body: &'a [u8]| {
-            let ((only_last, mut rest), mut all) = (body.split_first()?, Vec::new());
+            let (only_last, mut rest) = body.split_first()?;
+            let mut all = Vec::new();
             while !rest.is_empty() {
                 let (length, after) = rest.split_first_chunk()?;
                 let (model, after) = after.split_at_checked(u64::from_le_bytes(*length) as usize)?;
@@ -60,11 +61,13 @@ impl<'a> Models<'a> {
 impl Folded<'_> {
     fn models<'a>(&self, unit: &Unit<'a>) -> Result<Option<Models<'a>>, CheckpointError> {
         let Some(state) = unit.state else { return Ok(None) };
-        let (models, expected) = (Models::of(state).transpose()?, self.folds.validation().count());
+        let models = Models::of(state).transpose()?;
+        let expected = self.folds.validation().count();
         match models.as_ref().map_or(1, |models| models.all.len()) {
             found if found == expected => Ok(models),
             found => {
-                let (found, expected) = (found.to_string(), expected.to_string());
+                let found = found.to_string();
+                let expected = expected.to_string();
                 Err(CheckpointError::Mismatch { kind: "folds", found, expected })
             }
         }
@@ -78,7 +81,8 @@ impl Folded<'_> {
         trains: bool,
         work: impl Fn(&Unit<'_>, &dyn PartitionRows) -> Result<T, UnitError>,
     ) -> Result<Vec<(usize, T)>, UnitError> {
-        let (models, expected) = (self.models(unit)?, self.folds.blocks.iter().sum::<usize>());
+        let models = self.models(unit)?;
+        let expected = self.folds.blocks.iter().sum::<usize>();
         if all.rows() != expected {
             let reason = format!("has {} rows, expected the {expected} of its folds", all.rows());
             return Err(UnitError::BadPartition { reason });
@@ -190,11 +194,14 @@ impl Family for Folded<'_> {
 /// # Errors
 /// The first error in `all`.
 pub fn averaged<E>(all: impl Iterator<Item = Result<Vec<f32>, E>>) -> Result<Vec<f32>, E> {
-    let (mut sums, mut count) = (Vec::new(), 0.0);
+    let mut sums = Vec::new();
+    let mut count = 0.0;
     for answers in all {
         let answers = answers?;
         sums.resize(answers.len(), 0.0);
-        sums.iter_mut().zip(answers).for_each(|(sum, answer)| *sum += f64::from(answer));
+        for (sum, answer) in sums.iter_mut().zip(answers) {
+            *sum += f64::from(answer);
+        }
         count += 1.0;
     }
     Ok(sums.into_iter().map(|sum| (sum / count) as f32).collect())

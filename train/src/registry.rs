@@ -156,7 +156,9 @@ mod tests {
         let all: Vec<_> = registry.families().flat_map(|family| family.parameters()).collect();
         for one in &all {
             let others = all.iter().filter(|other| other.name == one.name);
-            others.for_each(|other| assert!(one.is_like(other), "{}", one.name));
+            for other in others {
+                assert!(one.is_like(other), "{}", one.name);
+            }
         }
     }
 }

@@ -35,7 +35,8 @@ pub fn standard_error(
     problem: &Problem,
     target: &Target,
 ) -> Option<f64> {
-    let (width, rows) = (problem.outputs().max(1), target.len());
+    let width = problem.outputs().max(1);
+    let rows = target.len();
     let drawn = rows.min((RESAMPLED_MAX / width).max(256));
     let mut random = Random::new(0);
     let resample = |_| {

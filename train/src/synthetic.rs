@@ -79,7 +79,8 @@ pub fn cut(whole: &Partition, parts: usize) -> Vec<Partition> {
 
 /// These examples with all their steps.
 fn part(whole: &Partition, rows: Range<usize>) -> Partition {
-    let (width, steps) = (whole.width, rows.start..rows.end + whole.steps - 1);
+    let width = whole.width;
+    let steps = rows.start..rows.end + whole.steps - 1;
     let starts = if whole.steps > 1 { (0..rows.len() as i32).collect() } else { Vec::new() };
     let of = |width: usize| steps.start * width..steps.end * width;
     Partition {

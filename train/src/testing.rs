@@ -29,7 +29,8 @@ pub(crate) fn trained_on(
     let given: Config =
         given.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     let config = &complete(&family.parameters(), &given);
-    let (progress, seed) = (&Progress::default(), Seed::of_study(5));
+    let progress = &Progress::default();
+    let seed = Seed::of_study(5);
     let start = Unit::first(config, problem, seed, device, progress);
     let mut state: Option<Vec<u8>> = None;
     for pass in 0..passes {
@@ -52,7 +53,9 @@ pub(crate) fn bars(seed: u64, rows: usize) -> (Problem, Partition) {
         let place = |at: usize| (places[2 * row + at].to_bits() as usize >> 3) % (SIDE - 3);
         let corner = row * SIDE * SIDE + place(0) * SIDE + place(1);
         let step = if *class == 0 { 1 } else { SIDE };
-        (0..4).for_each(|at| whole.pixels[corner + at * step] = 255);
+        for at in 0..4 {
+            whole.pixels[corner + at * step] = 255;
+        }
     }
     let image = problem.inputs.image.as_mut().expect("they are images");
     (image.mean, image.deviation) = (16.0, 62.0);

@@ -48,7 +48,7 @@ impl Page {
                 label => writeln!(page, "{name}{{{label}=\"{}\"}} {value}", escaped(of)),
             });
         }
-        written.expect("a text takes every text");
+        written.expect("writing to a string cannot fail");
     }
 
     /// The text.

@@ -28,7 +28,8 @@ pub(super) async fn belong_somewhere(
 ) -> Result<ClusterId, ClusterNodeError> {
     let me = keeper.folder.me().node();
     let mut founding = Founding::new(me, keeper.voters);
-    let (mut clock, mut waiting) = (Clock::start(), Waiting::new());
+    let mut clock = Clock::start();
+    let mut waiting = Waiting::new();
     loop {
         if let Some(cluster) = keeper.founded() {
             return Ok(cluster);
@@ -106,7 +107,8 @@ impl Waiting {
         others: &BTreeMap<NodeId, Belonging>,
     ) -> Result<(), ClusterNodeError> {
         let Some(journal) = keeper.journal() else { return Ok(()) };
-        let (me, voters) = (journal.node(), journal.leadership().borrow().voters.clone());
+        let me = journal.node();
+        let voters = journal.leadership().borrow().voters.clone();
         if voters.iter().any(|voter| *voter == me || others.contains_key(voter)) {
             self.led = Instant::now();
         }

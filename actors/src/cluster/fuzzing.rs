@@ -15,7 +15,7 @@ pub(crate) fn letter(bytes: &[u8]) {
     let Ok(letter) = Letter::decode(bytes) else { return };
     // Compare re-encoded bytes: a number has several encodings, and NaN differs from itself.
     let again = letter.encode();
-    let decoded = Letter::decode(&again).expect("a letter survives its bytes");
+    let decoded = Letter::decode(&again).expect("a message round-trips");
     assert_eq!(decoded.encode(), again);
 }
 

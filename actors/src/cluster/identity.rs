@@ -77,7 +77,8 @@ impl Identity {
         let [a, b, c, d, e, ..] = *hasher.finalize().as_bytes();
         // 40 bits are short enough to read, and exact in every JSON parser.
         let id = u64::from_le_bytes([a, b, c, d, e, 0, 0, 0]);
-        let (name, secret) = (name.to_owned(), secret.to_owned());
+        let name = name.to_owned();
+        let secret = secret.to_owned();
         Self { format: FORMAT, id, name, secret, cluster: None, journal: false }
     }
 
@@ -106,7 +107,8 @@ impl Identity {
         }
         let identity: Self = serde_json::from_value(json).map_err(damaged)?;
         if identity.secret != secret {
-            let (found, expected) = (identity.secret, secret.to_owned());
+            let found = identity.secret;
+            let expected = secret.to_owned();
             return Err(IdentityError::OtherSecret { path, found, expected });
         }
         Ok(Some(identity))

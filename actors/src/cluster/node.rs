@@ -230,7 +230,8 @@ impl ClusterNode {
         let Worker { supervisor, activity, workbenches } =
             keeper.assembly.start_worker(worker).await.map_err(died)?;
         links.gossiping.tell_of(activity.clone(), workbenches, Arc::clone(&links.blobs));
-        let (mail, lead) = (Arc::clone(&links.mail), links.lead.subscribe());
+        let mail = Arc::clone(&links.mail);
+        let lead = links.lead.subscribe();
         tokio::spawn(delivering::read_letters(letters, supervisor.clone(), mail, lead));
         Ok(Self {
             id: folder.me().node(),

@@ -16,7 +16,7 @@ async fn open(me: &str) -> (Post, Inbox) {
 }
 
 async fn next(inbox: &mut Inbox) -> (String, Vec<u8>) {
-    timeout(PATIENCE, inbox.recv()).await.expect("a letter comes").expect("the post is open")
+    timeout(PATIENCE, inbox.recv()).await.expect("a message arrives").expect("the inbox is open")
 }
 
 /// Delivers raw bytes to the endpoint of `to`, as if they came from a session.
@@ -88,7 +88,8 @@ async fn what_a_peer_has_not_taken_is_bounded_and_goes_on_once_it_takes() {
     let (anna, _none) = open("window-anna#1").await;
     let (_bert, mut inbox) = open("window-bert#1").await;
     for size in [1_000_usize, 0, LETTER_BYTES_MAX] {
-        let (mut sent, mut taken) = (0, 0);
+        let mut sent = 0;
+        let mut taken = 0;
         while anna.send("window-bert#1", vec![0; size]).is_ok() {
             sent += 1;
         }

@@ -39,7 +39,8 @@ impl Transport for RaftLinks {
         body: Vec<u8>,
         timeout: Duration,
     ) -> BoxFuture<Result<Vec<u8>, TransportError>> {
-        let (peers, listing) = (self.peers.clone(), self.directory.numbered(to));
+        let peers = self.peers.clone();
+        let listing = self.directory.numbered(to);
         let cluster = self.directory.cluster();
         Box::pin(async move {
             let Some(listing) = listing else {

@@ -171,8 +171,8 @@ impl SchedulerState {
                 let ids = self.leader.coordinator().studies().map(|(id, _)| id);
                 let lacking = ids.map(|id| {
                     let coordinator = self.leader.coordinator();
-                    let (copies, nodes) =
-                        (coordinator.data_lacking(id), coordinator.nodes_lacking(id));
+                    let copies = coordinator.data_lacking(id);
+                    let nodes = coordinator.nodes_lacking(id);
                     (id, Lacking { copies: copies as u64, nodes: nodes as u64 })
                 });
                 let _ = answer.send(lacking.collect());
@@ -204,7 +204,8 @@ impl SchedulerState {
         if let Some((study, fingerprint)) = self.leader.coordinator().named(&creation.spec.name) {
             let same = fingerprint == creation.fingerprint;
             // Its data may have been lost, and the submitter has uploaded it again.
-            for (node, blob, stamp) in held.into_iter().filter(|_| same) {
+            let held = if same { held } else { Vec::new() };
+            for (node, blob, stamp) in held {
                 self.take(ClusterEvent::Arrived { node, blob, stamp });
             }
             // The existing study may not be durable yet.
@@ -242,7 +243,9 @@ impl SchedulerState {
     /// Handles the deferred requests, if all nodes have reported by now.
     pub(super) fn answer_early_questions(&mut self) {
         if !self.early.is_empty() && !self.is_early() {
-            std::mem::take(&mut self.early).into_iter().for_each(|question| self.asked(question));
+            for question in std::mem::take(&mut self.early) {
+                self.asked(question);
+            }
         }
     }
 

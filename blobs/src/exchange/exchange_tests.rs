@@ -9,7 +9,8 @@ use wallaby_util::test_disk::SmallDisk;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_blob_of_any_size_moves_once_and_is_then_at_hand() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node());
+    let giver = cluster.node();
+    let taker = cluster.node();
     for length in [0, 1, 1000, 5 << 20] {
         let blob = bytes(length as u64, length);
         let digest = giver.put(blob.clone());
@@ -26,7 +27,8 @@ async fn a_blob_of_any_size_moves_once_and_is_then_at_hand() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_megabytes_move_and_are_verified() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node());
+    let giver = cluster.node();
+    let taker = cluster.node();
     let digest = giver.put(bytes(1, 200_000_000));
     let fetched = taker.fetch(digest, &[&giver.address]).await.unwrap();
     assert_eq!(fetched.bytes, 200_000_000);
@@ -36,7 +38,8 @@ async fn two_hundred_megabytes_move_and_are_verified() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_transfer_is_gone_on_with_by_the_next_source() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node());
+    let giver = cluster.node();
+    let taker = cluster.node();
     let blob = bytes(1, 3_000_000);
     let digest = giver.put(blob.clone());
     let begins = blob.clone();
@@ -54,7 +57,8 @@ async fn a_source_that_breaks_again_and_again_is_asked_for_the_rest_each_time() 
     let taker = cluster.node();
     let blob = bytes(1, 3_000_000);
     let asked = Arc::new(Mutex::new(Vec::new()));
-    let (given, places) = (blob.clone(), Arc::clone(&asked));
+    let given = blob.clone();
+    let places = Arc::clone(&asked);
     let (_port, source) = cluster.source(move |from| {
         places.lock().unwrap().push(from);
         let until = given.len().min(from as usize + 900_000);
@@ -69,7 +73,8 @@ async fn a_source_that_breaks_again_and_again_is_asked_for_the_rest_each_time() 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_failed_fetch_left_is_used_by_the_next_one() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node());
+    let giver = cluster.node();
+    let taker = cluster.node();
     let blob = bytes(1, 2_000_000);
     let digest = giver.put(blob.clone());
     let begins = blob.clone();
@@ -103,7 +108,8 @@ fn liar(cluster: &Cluster, lie: Vec<u8>) -> (wallaby_links::port::Port, String, 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_with_wrong_bytes_is_asked_once_and_another_gives_the_blob() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node());
+    let giver = cluster.node();
+    let taker = cluster.node();
     let blob = bytes(1, 1_000_000);
     let digest = giver.put(blob.clone());
     let (_port, liar, asked) = liar(&cluster, bytes(2, 1_000_000));
@@ -116,7 +122,8 @@ async fn a_source_with_wrong_bytes_is_asked_once_and_another_gives_the_blob() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_bytes_at_the_start_do_not_spoil_what_an_honest_source_gives() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node());
+    let giver = cluster.node();
+    let taker = cluster.node();
     let blob = bytes(1, 2_000_000);
     let digest = giver.put(blob.clone());
     let (_port, half) =
@@ -128,7 +135,8 @@ async fn wrong_bytes_at_the_start_do_not_spoil_what_an_honest_source_gives() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_source_is_left_for_the_next_one() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node_with(SHORT_PATIENCE));
+    let giver = cluster.node();
+    let taker = cluster.node_with(SHORT_PATIENCE);
     let blob = bytes(1, 1_000_000);
     let digest = giver.put(blob.clone());
     let begins = blob.clone();
@@ -142,7 +150,8 @@ async fn a_silent_source_is_left_for_the_next_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_tells_what_each_source_said() {
     let cluster = Cluster::new();
-    let (without, taker) = (cluster.node(), cluster.node());
+    let without = cluster.node();
+    let taker = cluster.node();
     let digest = Digest::of(b"nowhere");
     let (port, gone) = cluster.source(|_| http::Response::new(Body::empty()));
     port.close().await;
@@ -163,12 +172,14 @@ async fn an_error_tells_what_each_source_said() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_who_want_a_blob_share_one_transfer() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node());
+    let giver = cluster.node();
+    let taker = cluster.node();
     let digest = giver.put(bytes(1, 4_000_000));
     let sources = [giver.address.clone()];
     let calls: Vec<_> = (0..20)
         .map(|_| {
-            let (exchange, sources) = (taker.exchange.clone(), sources.clone());
+            let exchange = taker.exchange.clone();
+            let sources = sources.clone();
             tokio::spawn(async move { exchange.fetch(digest, &sources, true).await.unwrap() })
         })
         .collect();
@@ -183,7 +194,8 @@ async fn many_who_want_a_blob_share_one_transfer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_knows_a_better_source_is_not_bound_to_the_failure_of_others() {
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.node_with(SHORT_PATIENCE));
+    let giver = cluster.node();
+    let taker = cluster.node_with(SHORT_PATIENCE);
     let blob = bytes(1, 100_000);
     let digest = giver.put(blob.clone());
     let (_port, silent) =
@@ -200,17 +212,20 @@ async fn who_knows_a_better_source_is_not_bound_to_the_failure_of_others() {
 async fn one_source_gives_three_blobs_at_a_time() {
     let cluster = Cluster::new();
     let taker = cluster.node_with(LIMIT);
-    let (now, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let now = Arc::new(AtomicUsize::new(0));
+    let most = Arc::new(AtomicUsize::new(0));
     let together = Arc::new(tokio::sync::Barrier::new(3));
     let blobs: Vec<Vec<u8>> = (0..12).map(|number| bytes(number, 1000)).collect();
     let digests: Vec<Digest> = blobs.iter().map(|blob| Digest::of(blob)).collect();
-    let (count, peak) = (Arc::clone(&now), Arc::clone(&most));
+    let count = Arc::clone(&now);
+    let peak = Arc::clone(&most);
     let held: BTreeMap<String, Vec<u8>> =
         blobs.iter().map(|blob| (Digest::of(blob).to_string(), blob.clone())).collect();
     let handler = move |axum::extract::Path(name): axum::extract::Path<String>| {
         let blob = held[&name].clone();
-        let (count, peak, together) =
-            (Arc::clone(&count), Arc::clone(&peak), Arc::clone(&together));
+        let count = Arc::clone(&count);
+        let peak = Arc::clone(&peak);
+        let together = Arc::clone(&together);
         async move {
             peak.fetch_max(count.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             together.wait().await;
@@ -223,7 +238,8 @@ async fn one_source_gives_three_blobs_at_a_time() {
     let source = [port.local_addr().to_string()];
     let mut fetches = tokio::task::JoinSet::new();
     for digest in digests {
-        let (exchange, source) = (taker.exchange.clone(), source.clone());
+        let exchange = taker.exchange.clone();
+        let source = source.clone();
         fetches.spawn(async move { exchange.fetch(digest, &source, false).await });
     }
     let all = tokio::time::timeout(LIMIT, fetches.join_all()).await.expect("three come together");
@@ -235,7 +251,8 @@ async fn one_source_gives_three_blobs_at_a_time() {
 async fn a_full_disk_is_told_and_gets_its_space_back() {
     let Some(disk) = SmallDisk::mount() else { return };
     let cluster = Cluster::new();
-    let (giver, taker) = (cluster.node(), cluster.small_node(&disk));
+    let giver = cluster.node();
+    let taker = cluster.small_node(&disk);
     let digest = giver.put(bytes(1, 20_000_000));
     let failed = taker.fetch(digest, &[&giver.address]).await.unwrap_err();
     assert!(failed.is_full(), "{failed}");

@@ -117,7 +117,8 @@ async fn send(State(blobs): Blobs, named: Named, headers: HeaderMap) -> Result<R
             return Ok(([(RECIPE, "1")], recipe.encode()).into_response());
         }
     }
-    let (buffer, start) = (blobs.buffer(), from.unwrap_or(0));
+    let buffer = blobs.buffer();
+    let start = from.unwrap_or(0);
     let (reader, length) = blocking(move || blobs.reader(&digest, start)).await?;
     if from.is_some_and(|from| from >= length) {
         let error = format!("blob {digest} has {length} bytes, so offset {start} is out of range");
@@ -127,8 +128,8 @@ async fn send(State(blobs): Blobs, named: Named, headers: HeaderMap) -> Result<R
     }
     let limit = from.and(headers.get(LIMIT)).and_then(|it| it.to_str().ok()?.parse().ok());
     let bytes = limit.map_or(u64::MAX, NonZeroU64::get).min(length - start);
-    let (about, body) =
-        (about(&digest, bytes), Body::new(FileBody::new(reader, bytes, Some(buffer))));
+    let about = about(&digest, bytes);
+    let body = Body::new(FileBody::new(reader, bytes, Some(buffer)));
     Ok(match from {
         None => (about, body).into_response(),
         Some(from) => {
@@ -167,7 +168,8 @@ async fn receive(
     mut body: Body,
 ) -> Response {
     let taken = async {
-        let (digest, length) = (digest_of(named)?, length_of(&headers)?);
+        let digest = digest_of(named)?;
+        let length = length_of(&headers)?;
         if is_here(&blobs, digest).await? {
             return Ok(StatusCode::OK);
         }

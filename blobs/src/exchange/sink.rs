@@ -33,7 +33,8 @@ impl Sink {
     /// # Errors
     /// As [`BlobStore::begin`].
     pub(super) async fn begin(blobs: &Arc<BlobStore>, digest: Digest) -> Result<Self, BlobError> {
-        let (buffer, blobs) = (blobs.buffer(), Arc::clone(blobs));
+        let buffer = blobs.buffer();
+        let blobs = Arc::clone(blobs);
         Ok(Self::new(blocking(move || blobs.begin(digest)).await?, buffer))
     }
 
@@ -45,7 +46,8 @@ impl Sink {
         blobs: &Arc<BlobStore>,
         digest: Digest,
     ) -> Result<Self, BlobError> {
-        let (buffer, blobs) = (blobs.buffer(), Arc::clone(blobs));
+        let buffer = blobs.buffer();
+        let blobs = Arc::clone(blobs);
         Ok(Self::new(blocking(move || blobs.begin_aside(digest)).await?, buffer))
     }
 
@@ -122,7 +124,9 @@ impl Sink {
 }
 
 fn write_all(mut unfinished: Unfinished, part: &[Bytes]) -> Result<Unfinished, BlobError> {
-    part.iter().try_for_each(|bytes| unfinished.write(bytes))?;
+    for bytes in part {
+        unfinished.write(bytes)?;
+    }
     Ok(unfinished)
 }
 

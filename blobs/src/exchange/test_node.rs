@@ -60,7 +60,8 @@ impl Cluster {
     }
 
     fn node_of(&self, store: BlobStore, patience: Duration) -> TestNode {
-        let (blobs, given) = (Arc::new(store), Arc::new(AtomicU64::new(0)));
+        let blobs = Arc::new(store);
+        let given = Arc::new(AtomicU64::new(0));
         let count = axum::middleware::map_response_with_state(Arc::clone(&given), count);
         let port = self.serve(routes(Arc::clone(&blobs)).layer(count));
         let peers = Peers::new(Arc::clone(&self.identity));

@@ -66,7 +66,8 @@ struct Source {
 /// `Sources` if no source delivered it, `Store` if it cannot be stored.
 pub(super) async fn run(exchange: &Inner, order: &Order) -> Result<u64, FetchError> {
     let store = |error| FetchError::store(order.digest, error);
-    let (blobs, digest) = (Arc::clone(&exchange.blobs), order.digest);
+    let blobs = Arc::clone(&exchange.blobs);
+    let digest = order.digest;
     match blocking(move || blobs.len(&digest)).await {
         Ok(bytes) => return Ok(bytes),
         Err(BlobError::Missing { .. }) => {}
@@ -74,7 +75,8 @@ pub(super) async fn run(exchange: &Inner, order: &Order) -> Result<u64, FetchErr
     }
     let mut transfer = Transfer::new(exchange, order);
     for round in 0..ROUNDS_MAX {
-        let (mut gained, mut hurried) = (false, false);
+        let mut gained = false;
+        let mut hurried = false;
         for place in 0..transfer.sources.len() {
             if !transfer.sources[place].trusted {
                 continue;

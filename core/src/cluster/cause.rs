@@ -165,7 +165,8 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Cause::NoMajority { voters, missing } => {
-                let (there, missing) = (voters - missing.len(), together(missing, "and"));
+                let there = voters - missing.len();
+                let missing = together(missing, "and");
                 write!(f, "only {there} of {voters} voters are online, missing {missing}")
             }
             Cause::DataLost { data, there, away } => {
@@ -224,8 +225,9 @@ impl fmt::Display for Cause {
             }
             Cause::SlowUnit { unit, node, millis, usual_millis } => {
                 let seconds = |millis: &u64| *millis as f64 / 1000.0;
-                let (long, usual) = (seconds(millis), seconds(usual_millis));
-                write!(f, "{unit} has run on {node} for {long:.0} s, others took {usual:.1} s")
+                let elapsed = seconds(millis);
+                let usual = seconds(usual_millis);
+                write!(f, "{unit} has run on {node} for {elapsed:.0} s, others took {usual:.1} s")
             }
         }
     }
@@ -264,7 +266,9 @@ mod tests {
     #[test]
     fn lost_data_is_told_with_those_who_had_it() {
         let lost = |there: &[&str], away: &[&str]| {
-            let (data, there, away) = (names(&["partition 3"]), names(there), names(away));
+            let data = names(&["partition 3"]);
+            let there = names(there);
+            let away = names(away);
             Cause::DataLost { data, there, away }.to_string()
         };
         assert_eq!(

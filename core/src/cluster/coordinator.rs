@@ -139,7 +139,8 @@ impl Coordinator {
         };
         coordinator.studies.skip_to(catalog.next_study());
         for (id, listed) in catalog.studies() {
-            let (study, placement) = (listed.study.clone(), listed.placement.clone());
+            let study = listed.study.clone();
+            let placement = listed.placement.clone();
             let mut led = LedStudy::new(study, listed.records, listed.priority, placement);
             led.label.clone_from(&listed.label);
             coordinator.lead(id, led);
@@ -324,7 +325,9 @@ impl Coordinator {
             self.offer_anew(id, node);
         }
         let kept = self.studies.live_one(id).map(LedStudy::kept).unwrap_or_default();
-        kept.into_iter().for_each(|state| self.tell_of_copies(id, state));
+        for state in kept {
+            self.tell_of_copies(id, state);
+        }
         self.collect(id);
     }
 
@@ -343,7 +346,9 @@ impl Coordinator {
         let leaving = std::mem::take(&mut self.leaving);
         let (due, rest): (Vec<_>, Vec<_>) = leaving.into_iter().partition(|(t, _)| *t <= ticket);
         self.leaving = rest;
-        due.into_iter().flat_map(|(_, blobs)| blobs).for_each(|blob| self.release(blob));
+        for blob in due.into_iter().flat_map(|(_, blobs)| blobs) {
+            self.release(blob);
+        }
     }
 
     /// Protects uploads from garbage collection. Data of an existing study needs no reservation.
@@ -402,7 +407,9 @@ impl Coordinator {
         let holders = self.hosts.holders(&state).map(|(node, _)| node);
         let unknown = holders.filter(|node| !engine.knows_copy(*node, &state));
         let unknown: Vec<NodeId> = unknown.collect();
-        unknown.into_iter().for_each(|node| self.tell(id, Event::StateStored { node, state }));
+        for node in unknown {
+            self.tell(id, Event::StateStored { node, state });
+        }
     }
 
     fn durable(&mut self, ticket: Ticket) {
@@ -412,7 +419,9 @@ impl Coordinator {
                 break;
             }
             let Some((_, studies, _)) = self.pending.pop_front() else { break };
-            studies.into_iter().for_each(|(id, seq)| self.tell(id, Event::Appended(seq)));
+            for (id, seq) in studies {
+                self.tell(id, Event::Appended(seq));
+            }
         }
     }
 
@@ -453,11 +462,14 @@ impl Coordinator {
                 Command::Rest => {}
             }
         }
-        abandoned.into_iter().for_each(|state| self.abandon(state));
+        for state in abandoned {
+            self.abandon(state);
+        }
     }
 
     fn start(&mut self, study: StudyId, start: Start) {
-        let (node, input) = (start.attempt.slot.node, start.attempt.input);
+        let node = start.attempt.slot.node;
+        let input = start.attempt.input;
         if let Some(state) = input.filter(|state| !self.hosts.hold(node, state)) {
             self.copies.under_way(node, state, self.now);
         }
@@ -480,7 +492,9 @@ impl Coordinator {
         self.left_out.forget(&state);
         self.copies.forget_failures(&state);
         let holders: Vec<NodeId> = self.hosts.holders(&state).map(|(id, _)| id).collect();
-        holders.into_iter().for_each(|node| self.remove_from(node, state));
+        for node in holders {
+            self.remove_from(node, state);
+        }
     }
 
     fn is_needed(&self, blob: &Digest) -> bool {
@@ -495,8 +509,7 @@ impl Coordinator {
         let mut last = BTreeMap::new();
         for record in &records {
             if let ClusterRecord::Study { study, .. } = record {
-                let led =
-                    self.studies.get_mut(*study).expect("records are of studies that are led");
+                let led = self.studies.get_mut(*study).expect("records belong to existing studies");
                 last.insert(*study, led.number_next());
             }
         }

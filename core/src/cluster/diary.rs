@@ -147,7 +147,9 @@ mod tests {
     fn the_newest_entries_are_kept_and_found_by_their_numbers() {
         let mut diary = Diary::default();
         let all = ENTRIES_MAX as u64 + 5;
-        (0..all).for_each(|number| diary.add(entry(number)));
+        for number in 0..all {
+            diary.add(entry(number));
+        }
         assert_eq!(diary.entries_from(0).count(), ENTRIES_MAX);
         assert_eq!(diary.entries_from(0).next().unwrap().number, 5);
         assert_eq!(

@@ -176,7 +176,7 @@ mod tests {
         let mut one = Founding::new(NodeId(1), 3);
         let nobody = Belonging::None { backs: None };
         assert_eq!(one.look(Moment(0), &seen(&[(2, nobody)]), true), Step::Wait);
-        assert_eq!(one.backs(), None, "too few are there");
+        assert_eq!(one.backs(), None, "too few nodes are visible");
         assert_eq!(one.look(Moment(1), &seen(&[(2, nobody), (3, nobody)]), true), Step::Wait);
         assert_eq!(one.backs(), Some(NodeId(1)));
         assert_eq!(one.look(Moment(2), &seen(&[(2, backs(1)), (3, backs(2))]), true), Step::Wait);

@@ -172,7 +172,8 @@ impl Leader {
     fn left(&mut self, now: Moment, node: NodeId, life: &Life, why: Absence) {
         self.unfinished.remove(life);
         self.purposes.retain(|(holder, _), _| *holder != node);
-        let (name, boot) = (life.name.to_string(), life.boot);
+        let name = life.name.to_string();
+        let boot = life.boot;
         let gone = Happening::NodeLeft { node, boot, name, why };
         self.handle(now, ClusterEvent::Happened(gone, None));
         self.handle(now, ClusterEvent::NodeLeft { node, boot });
@@ -318,7 +319,8 @@ mod tests {
     fn a_node_is_gone_when_its_name_has_another_life_even_if_that_ended_at_once() {
         let now = Moment(0);
         let mut leader = Leader::new(&Catalog::default(), Term(1), Digest([0; 32]), 2, now);
-        let (first, second) = (Life::new("a", 1), Life::new("a", 2));
+        let first = Life::new("a", 1);
+        let second = Life::new("a", 2);
         let report = Report {
             node: NodeId(1),
             boot: 1,

@@ -130,7 +130,9 @@ impl Node {
     /// A node that has just started. `died_with` were running when its previous process died.
     pub fn new(about: About, died_with: Vec<(StudyId, Try)>) -> Self {
         let slots = vec![Slot::default(); about.slots as usize];
-        let (leader, draining, full) = (None, false, false);
+        let leader = None;
+        let draining = false;
+        let full = false;
         Self {
             about,
             leader,
@@ -199,8 +201,10 @@ impl Node {
     }
 
     fn slot(&mut self, id: SlotId) -> Option<&mut Slot> {
-        let ours = id.node == self.about.node;
-        self.slots.get_mut(id.index as usize).filter(|_| ours)
+        if id.node != self.about.node {
+            return None;
+        }
+        self.slots.get_mut(id.index as usize)
     }
 
     fn obey(&mut self, now: Moment, term: Term, order: Order) {
@@ -223,7 +227,9 @@ impl Node {
                 self.commands.push_back(NodeCommand::Copy { blob, sources, durable, data });
             }
             Order::Release(blob, stamp) => {
-                self.slots.iter_mut().for_each(|slot| slot.removed(&blob, stamp));
+                for slot in &mut self.slots {
+                    slot.removed(&blob, stamp);
+                }
                 self.commands.push_back(NodeCommand::Remove(blob, stamp));
             }
             Order::Drain => self.draining = true,

@@ -133,7 +133,7 @@ fn orders_of_an_earlier_term_are_refused() {
     let mut script = Script::new();
     assert_eq!(script.order(4, Order::Report), []);
     assert_eq!(script.order(6, Order::Report), [NodeCommand::List(Term(6))]);
-    assert_eq!(script.tell(NodeEvent::Listed(Term(5), Vec::new(), 1)), [], "nobody waits for it");
+    assert_eq!(script.tell(NodeEvent::Listed(Term(5), Vec::new(), 1)), [], "its term is stale");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn a_unit_without_progress_is_given_up_and_one_that_gets_on_is_not() {
     let hung = Failure::Hung("no batch for 11 s, after 99 batches".to_owned());
     assert_eq!(commands[1], script.told(Event::UnitFailed(unit(1), hung), None));
     let late = NodeEvent::Ended(STUDY, finished(unit(1)), None);
-    assert_eq!(script.tell(late), [], "nobody knows it any more");
+    assert_eq!(script.tell(late), [], "the unit was abandoned");
 }
 
 #[test]

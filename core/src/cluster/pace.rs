@@ -89,7 +89,9 @@ mod tests {
 
     fn measured(samples: impl IntoIterator<Item = u64>) -> Pace {
         let mut pace = Pace::default();
-        samples.into_iter().for_each(|millis| pace.observe_round_trip(PEER, millis, Moment(0)));
+        for millis in samples {
+            pace.observe_round_trip(PEER, millis, Moment(0));
+        }
         pace
     }
 

@@ -143,7 +143,9 @@ pub(super) fn balance(
                     let giver = std::mem::replace(&mut holders[rank], taker.node);
                     holders.extend(holds(at, giver).then_some(giver));
                 }
-                shares.iter_mut().for_each(|shares| shares.count(placement));
+                for shares in shares.iter_mut() {
+                    shares.count(placement);
+                }
                 changed = true;
             }
         }
@@ -173,8 +175,8 @@ impl Shares {
     /// Shares are rounded down, so while one node is below its share, another is above.
     fn new(placement: &Placement, rooms: &[Room], ranks: usize) -> Self {
         let slots = |room: &Room| u64::from(room.slots.max(1));
-        let (all, places) =
-            (rooms.iter().map(slots).sum::<u64>(), (ranks * placement.len()) as u64);
+        let all = rooms.iter().map(slots).sum::<u64>();
+        let places = (ranks * placement.len()) as u64;
         let share = |room: &Room| (room.node, (places * slots(room) / all) as i64);
         let nodes = rooms.iter().map(share).collect();
         let mut shares = Self { ranks, nodes, surpluses: BTreeMap::new() };
@@ -339,7 +341,8 @@ mod tests {
         for (slots, partitions) in
             [(&[1, 1, 1, 1][..], 8), (&[1, 2, 1], 16), (&[1; 5], 8), (&[3, 1], 5)]
         {
-            let (sizes, rooms) = (vec![10; partitions], rooms(slots));
+            let sizes = vec![10; partitions];
+            let rooms = rooms(slots);
             let mut placement = place(&sizes, &rooms, 2);
             assert!(placement.iter().all(|holders| holders.len() == 2), "{placement:?}");
             let rest = placement.clone();
@@ -349,11 +352,14 @@ mod tests {
 
     #[test]
     fn who_was_away_for_long_gets_its_share_back_and_first_what_it_still_has() {
-        let (one, two, three) = (NodeId(1), NodeId(2), NodeId(3));
+        let one = NodeId(1);
+        let two = NodeId(2);
+        let three = NodeId(3);
         let mut placement = vec![vec![one, two]; 6];
         placement[0] = vec![one, three];
         let still = |at: usize, node: NodeId| node != three || [0, 2, 5].contains(&at);
-        let (sizes, rooms) = ([10; 6], rooms(&[1, 1, 1]));
+        let sizes = [10; 6];
+        let rooms = rooms(&[1, 1, 1]);
         assert!(balance(&mut placement, &sizes, &rooms, 2, still));
         let held =
             |node| (0..6).filter(|at| placement[*at][..2].contains(&node)).collect::<Vec<_>>();

@@ -74,7 +74,9 @@ pub struct Reachability<L> {
 
 impl<L> Default for Reachability<L> {
     fn default() -> Self {
-        let (known, nodes, asked) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let known = BTreeMap::new();
+        let nodes = BTreeMap::new();
+        let asked = BTreeMap::new();
         Self { known, nodes, asked, beats: VecDeque::new() }
     }
 }
@@ -96,7 +98,9 @@ impl<L: Clone + Ord> Reachability<L> {
             self.forget(node, &earlier);
         }
         self.nodes.insert(life.clone(), node);
-        let (out_of_reach, answered, suspected) = (None, now, false);
+        let out_of_reach = None;
+        let answered = now;
+        let suspected = false;
         self.known.insert(node, Known { life, out_of_reach, answered, suspected, draining });
     }
 
@@ -246,12 +250,16 @@ mod tests {
         };
         assert_eq!(look(true, 1), None);
         assert_eq!(look(false, 100), Some(Sight::Suspected));
-        assert_eq!(look(false, 102), None, "that is no news");
+        assert_eq!(look(false, 102), None, "it is already suspected");
         assert_eq!(look(true, 102), Some(Sight::Trusted));
         assert_eq!(look(false, 105), Some(Sight::Suspected));
         assert_eq!(look(false, 107), None);
         assert_eq!(look(false, 108), Some(Sight::Gone));
-        assert_eq!(look(false, 108), Some(Sight::Unknown), "and asked if gossip hears it still");
+        assert_eq!(
+            look(false, 108),
+            Some(Sight::Unknown),
+            "it is asked to report if gossip still sees it"
+        );
     }
 
     #[test]
@@ -274,7 +282,7 @@ mod tests {
         assert_eq!(
             look(&mut reachability, 8),
             None,
-            "it answers something old, and what nobody asked"
+            "it acknowledges an old heartbeat, and one that was never sent"
         );
         reachability.answered(NODE, 6);
         assert_eq!(look(&mut reachability, 8), Some(Sight::Trusted));

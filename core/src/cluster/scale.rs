@@ -117,7 +117,8 @@ impl World {
             // Stagger the heartbeats.
             world.plan(node.0 % BEAT_MILLIS, Happening::Beat(node));
         }
-        let (creation, priority) = (Box::new(creation), PRIORITY);
+        let creation = Box::new(creation);
+        let priority = PRIORITY;
         world.told.push_back(ClusterEvent::Created { creation, placement, priority });
         world
     }
@@ -190,7 +191,7 @@ impl World {
     }
 
     fn node(&mut self, id: NodeId) -> &mut Node {
-        self.nodes.get_mut(&id).expect("the coordinator knows only nodes that there are")
+        self.nodes.get_mut(&id).expect("the coordinator only names existing nodes")
     }
 
     fn happen(&mut self, happening: Happening) {
@@ -246,7 +247,8 @@ impl World {
     }
 
     fn computed(&mut self, study: StudyId, attempt: Try) {
-        let (node, unit) = (attempt.slot.node, attempt.unit);
+        let node = attempt.slot.node;
+        let unit = attempt.unit;
         self.node(node).running.remove(&attempt.slot);
         let made = || Digest::of(format!("{unit} {:?}", attempt.input).as_bytes());
         let (state, millis) = match (unit.step, attempt.input) {

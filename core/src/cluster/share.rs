@@ -25,12 +25,14 @@ pub(super) fn shares(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeMa
         let wanting = claims.iter().filter(|(study, claim)| shares[*study] < claim.demand);
         // (share + 1) / weight, compared without division.
         let next = wanting.min_by(|(a, of_a), (b, of_b)| {
-            let (has_a, has_b) = (shares[*a] as u64, shares[*b] as u64);
+            let has_a = shares[*a] as u64;
+            let has_b = shares[*b] as u64;
             let a = (has_a + 1) * u64::from(of_b.weight.max(1));
             let b = (has_b + 1) * u64::from(of_a.weight.max(1));
             let had_a = of_a.had * u64::from(of_b.weight.max(1));
             let had_b = of_b.had * u64::from(of_a.weight.max(1));
-            let (had, share) = (had_a.cmp(&had_b), a.cmp(&b));
+            let had = had_a.cmp(&had_b);
+            let share = a.cmp(&b);
             match (has_a > 0, has_b > 0) {
                 (false, false) => had.then(share),
                 (true, true) => share.then(had),
@@ -51,7 +53,8 @@ fn shares_in_any_case(claims: &BTreeMap<StudyId, Claim>, slots: usize) -> BTreeM
         (level * claim.weight.max(1) as usize / 100).max(1).min(claim.demand)
     };
     let is_enough = |level| claims.values().map(|it| share(it, level)).sum::<usize>() <= slots;
-    let (mut level, mut too_high) = (0, 100 * slots + 1);
+    let mut level = 0;
+    let mut too_high = 100 * slots + 1;
     if !is_enough(level) {
         return claims.keys().map(|study| (*study, 0)).collect();
     }
@@ -148,7 +151,9 @@ mod tests {
                 (StudyId(id), Claim { demand: 99, weight: *weight, had })
             });
             running = shares(&claims.collect(), slots);
-            times.iter_mut().zip(running.values()).for_each(|(time, slots)| *time += *slots as u64);
+            for (time, slots) in times.iter_mut().zip(running.values()) {
+                *time += *slots as u64;
+            }
         }
         times
     }
@@ -157,7 +162,8 @@ mod tests {
     fn studies_take_turns_where_slots_do_not_come_out_even() {
         for (studies, slots) in [(7, 4), (2, 3), (3, 1), (5, 8)] {
             let times = times(&vec![10; studies], slots);
-            let (least, most) = (times.iter().min().unwrap(), times.iter().max().unwrap());
+            let least = times.iter().min().unwrap();
+            let most = times.iter().max().unwrap();
             assert!(most - least <= 10, "{studies} studies on {slots} slots: {times:?}");
         }
         for (weights, slots, expected) in
@@ -191,8 +197,10 @@ mod tests {
                 // Compare the fractions over a common denominator.
                 let all: u64 = claims.values().map(|it| u64::from(it.weight)).product();
                 let key = |(study, claim): &(&StudyId, &Claim)| {
-                    let (has, part) = (shares[*study] as u64, all / u64::from(claim.weight));
-                    let (share, had) = ((has + 1) * part, claim.had * part);
+                    let has = shares[*study] as u64;
+                    let part = all / u64::from(claim.weight);
+                    let share = (has + 1) * part;
+                    let had = claim.had * part;
                     if has == 0 { (0, had, share, **study) } else { (1, share, had, **study) }
                 };
                 let wanting = claims.iter().filter(|(study, it)| shares[*study] < it.demand);

@@ -82,7 +82,9 @@ impl Superseded {
             ClusterRecord::Noted(_) => {
                 self.diary.push_back(number);
                 if self.diary.len() > diary::ENTRIES_MAX {
-                    self.diary.pop_front().into_iter().for_each(|old| self.waste(old));
+                    if let Some(old) = self.diary.pop_front() {
+                        self.waste(old);
+                    }
                 }
             }
         }
@@ -90,10 +92,14 @@ impl Superseded {
 
     fn remove(&mut self, study: StudyId, number: u64) {
         let records = self.studies.remove(&study).unwrap_or_default();
-        records.0.into_iter().for_each(|range| self.useless.add(range));
+        for range in records.0 {
+            self.useless.add(range);
+        }
         let subjects =
             [Subject::Placement, Subject::Priority, Subject::Wanted, Subject::Label, Subject::Told];
-        subjects.into_iter().for_each(|subject| self.drop_newest(subject(study)));
+        for subject in subjects {
+            self.drop_newest(subject(study));
+        }
         if Some(study) >= self.highest {
             self.highest = Some(study);
             self.renew(Subject::Removal, number);
@@ -108,7 +114,9 @@ impl Superseded {
     }
 
     fn drop_newest(&mut self, subject: Subject) {
-        self.newest.remove(&subject).into_iter().for_each(|old| self.waste(old));
+        if let Some(old) = self.newest.remove(&subject) {
+            self.waste(old);
+        }
     }
 
     fn waste(&mut self, number: u64) {
@@ -124,7 +132,9 @@ impl Superseded {
 
     /// Puts back records that could not be dropped.
     pub fn give_back(&mut self, ranges: Vec<Range<u64>>) {
-        ranges.into_iter().for_each(|range| self.useless.add(range));
+        for range in ranges {
+            self.useless.add(range);
+        }
     }
 }
 
@@ -167,7 +177,9 @@ mod tests {
 
     fn folded<'a>(records: impl Iterator<Item = &'a ClusterRecord>) -> Catalog {
         let mut catalog = Catalog::default();
-        records.for_each(|record| catalog.apply(record).unwrap());
+        for record in records {
+            catalog.apply(record).unwrap();
+        }
         catalog
     }
 
@@ -195,10 +207,14 @@ mod tests {
     fn what_could_not_be_removed_is_told_again() {
         let mut superseded = Superseded::default();
         let name = |name: u64| {
-            let (node, name, at) = (NodeId(1), name.to_string(), Moment(0));
+            let node = NodeId(1);
+            let name = name.to_string();
+            let at = Moment(0);
             ClusterRecord::NodeNamed { node, name, at }
         };
-        (0..=USELESS_MAX).for_each(|number| superseded.note(Seq(number), &name(number)));
+        for number in 0..=USELESS_MAX {
+            superseded.note(Seq(number), &name(number));
+        }
         let due = superseded.take_due().unwrap();
         assert!(due.iter().eq(&Some(0..USELESS_MAX)), "{due:?}");
         assert_eq!(superseded.take_due(), None);

@@ -22,6 +22,7 @@ use std::fmt;
     Decode,
 )]
 #[serde(rename_all = "lowercase")]
+#[schemars(rename = "Rights")]
 pub enum Rights {
     /// May view everything.
     #[n(0)]

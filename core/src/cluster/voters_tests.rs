@@ -32,7 +32,9 @@ impl Cluster {
             caught_up: number <= voters,
         };
         let mut members = Members::default();
-        (1..=all).for_each(|node| members.name(NodeId(node), format!("node{node}"), Moment(0)));
+        for node in 1..=all {
+            members.name(NodeId(node), format!("node{node}"), Moment(0));
+        }
         Self {
             voters: nodes(1..=voters),
             learners: nodes([]),
@@ -85,7 +87,7 @@ impl Cluster {
                         };
                         set.iter().filter(there).count() * 2 > set.len()
                     };
-                    assert!(majority(&voters), "{voters:?} could not decide anything");
+                    assert!(majority(&voters), "{voters:?} would have no quorum");
                     self.learners.extend(self.voters.difference(&voters));
                     self.learners.retain(|node| !voters.contains(node));
                     self.voters = voters;
@@ -95,18 +97,18 @@ impl Cluster {
                     let there = |node: &&NodeId| {
                         self.seen.iter().any(|s| s.node == **node && s.gone_millis.is_none())
                     };
-                    self.me = *others.clone().find(there).expect("somebody else can lead");
+                    self.me = *others.clone().find(there).expect("another voter can lead");
                 }
             }
         }
-        panic!("it never comes to rest: {:?}", self.next());
+        panic!("the membership does not converge: {:?}", self.next());
     }
 }
 
 #[test]
 fn a_cluster_grows_from_one_to_three_at_once_and_not_to_two() {
     let mut cluster = Cluster::of(1, 2, 3);
-    assert_eq!(cluster.next(), None, "two voters bear less than one");
+    assert_eq!(cluster.next(), None, "two voters are less available than one");
     cluster = Cluster::of(1, 4, 3);
     assert_eq!(cluster.next(), Some(VoterChange::Follow(NodeId(2))));
     cluster.settle();

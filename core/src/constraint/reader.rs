@@ -158,7 +158,8 @@ impl<'a> Reader<'a> {
     }
 
     fn name(&mut self) -> Result<Term, NoConstraint> {
-        let (start, word) = (self.rest, self.word());
+        let start = self.rest;
+        let word = self.word();
         self.rest = self.rest[word.len()..].trim_start();
         if !self.rest.starts_with('(') {
             return Ok(match word {

@@ -189,8 +189,12 @@ impl<'a> Downgrade<'a> {
 
     /// CBOR omits trailing `None` fields, and may have fields that were added after format 2.
     fn fields(&mut self, fields: &[Layout], present: usize) -> Result {
-        fields.iter().take(present).try_for_each(|field| self.value(field))?;
-        (present..fields.len()).try_for_each(|_| self.put(false))?;
+        for field in fields.iter().take(present) {
+            self.value(field)?;
+        }
+        for _ in present..fields.len() {
+            self.put(false)?;
+        }
         Ok((fields.len()..present).try_for_each(|_| self.input.skip())?)
     }
 }

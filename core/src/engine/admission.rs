@@ -177,7 +177,9 @@ impl Engine {
         self.suggestions = Suggestions::of(&self.study);
         let active: Vec<TrialId> = self.study.active().map(|trial| trial.id).collect();
         let again = active.into_iter().filter(|trial| self.under_way.since(*trial).is_none());
-        again.collect::<Vec<_>>().into_iter().for_each(|trial| self.settle(trial));
+        for trial in again.collect::<Vec<_>>() {
+            self.settle(trial);
+        }
     }
 
     /// Called when no unit is running: pauses or ends the study if either is due.

@@ -84,12 +84,16 @@ impl Engine {
     }
 
     pub(super) fn watch_units_on(&mut self, node: NodeId) {
-        self.running.slots_of(node).into_iter().for_each(|slot| self.watch_unit(slot));
+        for slot in self.running.slots_of(node) {
+            self.watch_unit(slot);
+        }
     }
 
     /// Called when a unit has finished, which gives the others a duration to be compared with.
     pub(super) fn watch_unwatched_units(&mut self) {
-        self.backups.unwatched.clone().into_iter().for_each(|slot| self.watch_unit(slot));
+        for slot in self.backups.unwatched.clone() {
+            self.watch_unit(slot);
+        }
     }
 
     /// Starts backups of overdue units on idle slots.
@@ -99,14 +103,18 @@ impl Engine {
                 return;
             }
             let Some(original) = self.running.get(origin).map(|it| it.attempt) else { continue };
-            let (trial, step) = (original.unit.trial, original.unit.step);
+            let trial = original.unit.trial;
+            let step = original.unit.step;
             let holders = self.view.holders(step).take(HOLDERS_MAX).filter(|node| {
                 *node != origin.node
                     && !self.costs.is_slow(*node)
                     && !self.study.health.is_in_doubt(*node)
             });
             let idle = holders.filter_map(|node| self.planner.idle_slot(node)).next();
-            let Some(slot) = idle.filter(|_| self.can_load(trial)) else { continue };
+            let Some(slot) = idle else { continue };
+            if !self.can_load(trial) {
+                continue;
+            }
             // Newer measurements may show that it is not overdue.
             self.watch_unit(origin);
             if self.backups.overdue.remove(&origin) {
@@ -124,7 +132,9 @@ impl Engine {
             if backup.is_some_and(|backup| self.is_open() && self.is_racing(&backup, origin)) {
                 continue;
             }
-            backup.into_iter().for_each(|backup| self.cancel(backup));
+            if let Some(backup) = backup {
+                self.cancel(backup);
+            }
             self.backups.origins.remove(&trial);
             let in_vain = self.backups.in_vain.entry(origin.node).or_default();
             *in_vain = (*in_vain + 1).min(DOUBLINGS_MAX);
@@ -164,7 +174,8 @@ impl Engine {
     /// Handles a backup's result. Returns whether it has won and replaced the original.
     pub(super) fn backup_finished(&mut self, backup: &Try, output: &Output) -> bool {
         let id = backup.unit.trial;
-        let (origin, trial) = (self.backups.origins[&id], &self.study.trials[id.0 as usize]);
+        let origin = self.backups.origins[&id];
+        let trial = &self.study.trials[id.0 as usize];
         let epochs = trial.last_epoch().0.saturating_sub(trial.born().0).max(1);
         let epoch_millis = trial.compute_millis as f64 / f64::from(epochs);
         let replayed = |epochs: u32| epoch_millis * f64::from(epochs);

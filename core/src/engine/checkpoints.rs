@@ -77,9 +77,9 @@ impl Checkpoints {
     }
 
     pub(super) fn lose_node(&mut self, node: NodeId) {
-        self.copies.values_mut().for_each(|nodes| {
+        for nodes in self.copies.values_mut() {
             nodes.remove(&node);
-        });
+        }
     }
 
     /// Updates retention after the record `seq` has changed `trial`.
@@ -93,7 +93,9 @@ impl Checkpoints {
     pub(super) fn make_room(&mut self, study: &Study, seq: Seq, view: &View) {
         self.retention.make_room();
         let ended = study.trials.iter().filter(|trial| trial.end.is_some());
-        ended.for_each(|trial| self.update(study, trial.id, seq, view));
+        for trial in ended {
+            self.update(study, trial.id, seq, view);
+        }
     }
 
     /// Updates retention after a rollback. The abandoned checkpoints are about to be recomputed bit
@@ -106,7 +108,8 @@ impl Checkpoints {
     fn let_go(&mut self, study: &Study, trial: TrialId, view: &View) -> Vec<Digest> {
         // The number of copies that makes a checkpoint safe.
         let safe = view.len().max(self.expected.unwrap_or(1)).clamp(1, 2);
-        let (copies, archive) = (&self.copies, self.archive);
+        let copies = &self.copies;
+        let archive = self.archive;
         let is_safe = |checkpoint: &Checkpoint| {
             copies.get(&checkpoint.state).is_some_and(|nodes| match archive {
                 Some(archive) => nodes.contains(&archive),

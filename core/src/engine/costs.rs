@@ -126,7 +126,9 @@ impl Costs {
         let slowness = ratios[(ratios.len() - 1) / 2];
         self.slowness.insert(node, slowness);
         self.slow.remove(&node);
-        self.slow.extend((slowness >= SLOW).then_some((node, unit)));
+        if slowness >= SLOW {
+            self.slow.insert(node, unit);
+        }
     }
 
     /// Discards the measurements of a node's speed.

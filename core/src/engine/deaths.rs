@@ -79,7 +79,8 @@ impl Engine {
 
     /// How other nodes fared while this attempt was lost.
     pub(super) fn others_of(&self, attempt: &Try) -> Others {
-        let (trial, node) = (attempt.unit.trial, attempt.slot.node);
+        let trial = attempt.unit.trial;
+        let node = attempt.slot.node;
         let unit_millis = self.costs.on(trial, node) as u64;
         let back = (2 * unit_millis).max(BACK_MILLIS_MIN);
         let lost = self.deaths.without(trial, Moment(self.now.0.saturating_sub(back)));

@@ -71,7 +71,8 @@ pub fn check_decisions(journal: &[Entry]) -> Result<usize, Deviation> {
                     Next::Wait | Next::Nothing => false,
                 };
                 if !is_same {
-                    let (found, expected) = (config.clone(), format!("{expected:?}"));
+                    let found = config.clone();
+                    let expected = format!("{expected:?}");
                     return Err(Deviation::Proposal { trial: *trial, found, expected });
                 }
             }

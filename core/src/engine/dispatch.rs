@@ -155,7 +155,8 @@ impl Engine {
             fence: Fence { term: self.term, attempt: self.attempts },
             input: newest.map(|checkpoint| checkpoint.state),
         };
-        let (config, history) = (trial.config.clone(), self.study.history(trial));
+        let config = trial.config.clone();
+        let history = self.study.history(trial);
         let closes_epoch = trial.visited.len() + 1 == self.study.partitions() as usize;
         self.orphans.remove(&planned.trial);
         self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);

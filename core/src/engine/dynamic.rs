@@ -21,7 +21,9 @@ pub(super) struct Inferred {
 /// `known` gives, for each of the first trials, the last epoch that counts and the outcome.
 pub(super) fn inferred(study: &Study, known: &[(Epoch, Outcome)]) -> Inferred {
     let spec = &study.creation.spec;
-    let (mut space, mut configs, mut whole) = (Space::default(), Vec::new(), Vec::new());
+    let mut space = Space::default();
+    let mut configs = Vec::new();
+    let mut whole = Vec::new();
     let mut ranges_differ = false;
     for (at, trial) in study.trials.iter().enumerate() {
         let definition = trial.definition.as_deref();
@@ -56,7 +58,8 @@ fn with_pruned_behind(study: &Study, known: &[(Epoch, Outcome)]) -> Vec<Outcome>
     let direction = study.creation.spec.objective.direction;
     let reported = |trial: &Trial, epoch| Some(direction.cost(trial.standing_at(epoch)?.objective));
     let mut outcomes: Vec<Outcome> = known.iter().map(|it| it.1.clone()).collect();
-    let (mut completed, mut pruned) = (Vec::new(), Vec::new());
+    let mut completed = Vec::new();
+    let mut pruned = Vec::new();
     for ((trial, (through, _)), outcome) in study.trials.iter().zip(known).zip(&mut outcomes) {
         match (trial.end.as_ref().filter(|_| trial.last_epoch() < *through), outcome) {
             (Some(End::Completed), Outcome::Measured(it)) => completed.push((trial, it.values[0])),

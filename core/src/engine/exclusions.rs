@@ -51,7 +51,9 @@ impl Exclusions {
     /// An operator may have repaired this node, or all of them.
     pub(super) fn probe_now(&mut self, node: Option<NodeId>) {
         let chosen = self.quarantined.iter_mut().filter(|(id, _)| node.is_none_or(|it| it == **id));
-        chosen.for_each(|(_, exclusion)| *exclusion = Exclusion::default());
+        for (_, exclusion) in chosen {
+            *exclusion = Exclusion::default();
+        }
     }
 
     pub(super) fn is_slow(&self, node: NodeId) -> bool {
@@ -81,7 +83,8 @@ impl Engine {
     }
 
     fn review_quarantines(&mut self) {
-        let (health, now) = (&self.study.health, self.now);
+        let health = &self.study.health;
+        let now = self.now;
         let quarantined = &mut self.exclusions.quarantined;
         quarantined.retain(|node, _| health.is_quarantined(*node));
         for (node, _) in health.quarantined() {

@@ -47,7 +47,8 @@ impl Engine {
         }
         if self.promote_backup(&attempt) {
             // Recorded anyway: a trial that crashes its nodes must become suspect.
-            let (Try { unit, fence, .. }, others) = (attempt, self.others_of(&attempt));
+            let Try { unit, fence, .. } = attempt;
+            let others = self.others_of(&attempt);
             self.record(Record::UnitFailed {
                 unit,
                 fence,
@@ -171,7 +172,7 @@ impl Engine {
     fn full_somewhere(&self) -> Option<Pause> {
         let mut nodes = self.view.nodes();
         let full = nodes.any(|(_, node)| node.standing == Standing::Full);
-        self.full.said.clone().filter(|_| full)
+        if full { self.full.said.clone() } else { None }
     }
 
     /// The cause for a pause if some data has no live holder.

@@ -15,8 +15,9 @@ impl Engine {
         if let Some(earlier) = self.view.node(node).map(|known| known.boot).filter(|b| *b < boot) {
             self.node_left(node, earlier);
         }
-        let (first, fresh, slots) =
-            (self.view.is_empty(), self.view.node(node).is_none(), offer.slots);
+        let first = self.view.is_empty();
+        let fresh = self.view.node(node).is_none();
+        let slots = offer.slots;
         if !self.view.join(node, boot, offer) {
             return;
         }
@@ -25,13 +26,17 @@ impl Engine {
         self.with_planner(|planner, situation| planner.node_changed(node, idle_since, situation));
         // Slots beyond the new offer are lost, with their units.
         let gone = |slot: &SlotId| slot.index >= slots;
-        self.running.slots_of(node).into_iter().filter(gone).for_each(|slot| self.slot_lost(slot));
+        for slot in self.running.slots_of(node).into_iter().filter(gone) {
+            self.slot_lost(slot);
+        }
         if first {
             self.under_way.miss_all_until(Moment(self.now.0 + STALL_MILLIS_MAX));
         }
         if fresh && self.view.len() == 2 {
             let first = self.view.nodes().map(|(id, _)| id).find(|id| *id != node);
-            first.into_iter().for_each(|first| self.watch_units_on(first));
+            if let Some(first) = first {
+                self.watch_units_on(first);
+            }
         }
         for trial in self.under_way.missing_of(node) {
             self.under_way.find(trial);
@@ -51,16 +56,22 @@ impl Engine {
         self.costs.forget_node(node);
         // Restarting a node is the usual end of its repair.
         self.exclusions.probe_now(Some(node));
-        self.running.slots_of(node).into_iter().for_each(|slot| self.slot_lost(slot));
+        for slot in self.running.slots_of(node) {
+            self.slot_lost(slot);
+        }
         self.evict_all(Some(node));
         self.checkpoints.lose_node(node);
         let now = self.now;
         self.with_planner(|planner, situation| planner.node_changed(node, now, situation));
         let idle = self.under_way.trials().filter(|trial| self.running.slot_of(*trial).is_none());
         let idle: Vec<TrialId> = idle.collect();
-        idle.into_iter().for_each(|trial| self.roll_back_if_lost(trial));
+        for trial in idle {
+            self.roll_back_if_lost(trial);
+        }
         // The remaining trials that were placed there have copies elsewhere.
-        self.planner.placed_on(node).into_iter().for_each(|trial| self.line_up(trial));
+        for trial in self.planner.placed_on(node) {
+            self.line_up(trial);
+        }
     }
 
     /// Sets a node's numerics class, which is recorded with its units if it differs from this
@@ -68,7 +79,9 @@ impl Engine {
     pub fn set_class(&mut self, node: NodeId, class: Digest) {
         self.other_classes.remove(&node);
         let is_other = self.study.numerics.last() != Some(&class);
-        self.other_classes.extend(is_other.then_some((node, class)));
+        if is_other {
+            self.other_classes.insert(node, class);
+        }
     }
 
     /// Lets a full node take units again.

@@ -48,7 +48,9 @@ impl Residents {
 
     /// Whether the trial is resident; if so, it continues with the next dispatch.
     pub(super) fn mark_ready(&mut self, trial: TrialId) -> bool {
-        self.ready.extend(self.contains(trial).then_some(trial));
+        if self.contains(trial) {
+            self.ready.insert(trial);
+        }
         self.contains(trial)
     }
 
@@ -73,7 +75,8 @@ impl Engine {
 
     /// Keeps the slot of a finished unit for its trial, if it is free.
     pub(super) fn reserve(&mut self, last: Try) {
-        let (trial, slot) = (last.unit.trial, last.slot);
+        let trial = last.unit.trial;
+        let slot = last.slot;
         if self.is_idle(slot) && !self.residents.contains(trial) {
             self.residents.trials.insert(trial, last);
             self.residents.slots.insert(slot, trial);
@@ -121,8 +124,8 @@ impl Engine {
     /// Starts the next units of resident trials. Other studies' shares do not limit these.
     pub(super) fn continue_residents(&mut self) {
         while let Some(id) = self.residents.ready.pop_first() {
-            let (slot, trial) =
-                (self.residents.trials[&id].slot, &self.study.trials[id.0 as usize]);
+            let slot = self.residents.trials[&id].slot;
+            let trial = &self.study.trials[id.0 as usize];
             let step = self.study.open_steps(trial)[0];
             let may_stay = self.view.node(slot.node).is_some_and(|node| match node.standing {
                 Standing::Alive | Standing::Suspected => true,
@@ -147,8 +150,8 @@ impl Engine {
             return false;
         }
         let epochs = self.study.creation.spec.epochs().unwrap_or(2 * trial.epoch.0);
-        let (all, left) =
-            (f64::from(epochs), f64::from((epochs + 1).saturating_sub(trial.epoch.0)));
+        let all = f64::from(epochs);
+        let left = f64::from((epochs + 1).saturating_sub(trial.epoch.0));
         let has_slot = self.view.nodes().any(|(node, _)| self.planner.idle_slot(node).is_some());
         let moved = if trial.resumable { left } else { all } + if has_slot { 0.0 } else { all };
         moved < left * self.costs.slowness_of(slot.node)
@@ -179,6 +182,8 @@ impl Engine {
                 && (!is_median || ready < **trial)
         });
         let cheapest = waiting.min_by_key(|(_, last)| last.unit.epoch).map(|(trial, _)| *trial);
-        cheapest.map(|trial| self.evict(trial)).is_some()
+        let Some(trial) = cheapest else { return false };
+        self.evict(trial);
+        true
     }
 }

@@ -62,7 +62,8 @@ impl Engine {
     /// Handles a trainer's heartbeat: renews the lease, adopts the attempt, or stops it if it is
     /// superseded.
     pub(super) fn unit_running(&mut self, attempt: Try) {
-        let (slot, trial) = (attempt.slot, attempt.unit.trial);
+        let slot = attempt.slot;
+        let trial = attempt.unit.trial;
         if self.running.get(slot).is_some_and(|assignment| assignment.attempt == attempt) {
             self.running.seen(slot, self.now);
         } else if !self.may_inherit(&attempt) {
@@ -114,7 +115,8 @@ impl Engine {
         self.costs.observe(unit.trial, attempt.slot, kind, output.millis);
         self.watch_unwatched_units();
         self.progressed = self.now;
-        let (fence, slot) = (attempt.fence, attempt.slot);
+        let fence = attempt.fence;
+        let slot = attempt.slot;
         self.checkpoints.made(slot.node, output.state);
         if output.holds_slot() {
             self.reserve(attempt);
@@ -177,7 +179,8 @@ impl Engine {
         let trial = attempt.unit.trial;
         match &failure {
             Failure::StorageFull(_) | Failure::StorageBroken(_) => {
-                let (node, words) = (attempt.slot.node, failure.to_string());
+                let node = attempt.slot.node;
+                let words = failure.to_string();
                 self.change_node(node, |view| view.set_standing(node, Standing::Full));
                 let said = match failure {
                     Failure::StorageBroken(_) => Pause::StorageBroken(words),
@@ -200,13 +203,16 @@ impl Engine {
                     self.unreadable.insert(attempt.unit.step, why.clone());
                 }
                 self.audit_loss_of_data(attempt);
-                let (node, step) = (attempt.slot.node, attempt.unit.step);
+                let node = attempt.slot.node;
+                let step = attempt.unit.step;
                 self.change_node(node, |view| view.drop_data(node, step));
                 return self.settle(trial);
             }
             _ => {}
         }
-        let (unit, fence, slot) = (attempt.unit, attempt.fence, attempt.slot);
+        let unit = attempt.unit;
+        let fence = attempt.fence;
+        let slot = attempt.slot;
         let others = match failure {
             Failure::TrainerLost => self.others_of(attempt),
             _ => Others::default(),
@@ -315,7 +321,8 @@ impl Engine {
 
     /// The auditor tracks data placement separately.
     fn audit_loss_of_data(&mut self, attempt: &Try) {
-        let (node, step) = (attempt.slot.node, attempt.unit.step);
+        let node = attempt.slot.node;
+        let step = attempt.unit.step;
         self.audit(|auditor| {
             auditor.lose_data(node, step);
             Ok(())

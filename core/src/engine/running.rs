@@ -39,7 +39,8 @@ pub(super) struct Running {
 impl Running {
     /// A second attempt of a trial is its backup.
     pub(super) fn insert(&mut self, attempt: Try, kind: Kind, suspect: bool, now: Moment) {
-        let (slot, trial) = (attempt.slot, attempt.unit.trial);
+        let slot = attempt.slot;
+        let trial = attempt.unit.trial;
         self.slots.insert(
             slot,
             Assignment { attempt, started: now, loaded: None, kind, suspect, stopped: false },
@@ -79,12 +80,14 @@ impl Running {
 
     /// Marks all units as stopped, and returns those that were not marked yet.
     pub(super) fn stop_all(&mut self) -> Vec<Try> {
-        let all = self.slots.values_mut();
-        let told = all.filter_map(|it| {
-            let before = std::mem::replace(&mut it.stopped, true);
-            (!before).then_some(it.attempt)
-        });
-        told.collect()
+        let mut newly_stopped = Vec::new();
+        for assignment in self.slots.values_mut() {
+            if !assignment.stopped {
+                assignment.stopped = true;
+                newly_stopped.push(assignment.attempt);
+            }
+        }
+        newly_stopped
     }
 
     /// Renews a slot's lease after a heartbeat from its trainer.
@@ -113,7 +116,8 @@ impl Running {
 
     /// The busy slots of a node.
     pub(super) fn slots_of(&self, node: NodeId) -> Vec<SlotId> {
-        let (first, last) = (SlotId { node, index: 0 }, SlotId { node, index: u32::MAX });
+        let first = SlotId { node, index: 0 };
+        let last = SlotId { node, index: u32::MAX };
         self.slots.range(first..=last).map(|(slot, _)| *slot).collect()
     }
 

@@ -40,9 +40,10 @@ impl Engine {
     /// The longest-running unit, its start time, and its expected duration in milliseconds. Also
     /// `None` if no unit has finished yet.
     pub fn longest(&self) -> Option<(&Try, Moment, u64)> {
-        let known = self.costs.are_known();
-        let longest = self.running_since().min_by_key(|(_, since)| *since);
-        let (attempt, since) = longest.filter(|_| known)?;
+        if !self.costs.are_known() {
+            return None;
+        }
+        let (attempt, since) = self.running_since().min_by_key(|(_, since)| *since)?;
         Some((attempt, since, self.costs.on(attempt.unit.trial, attempt.slot.node) as u64))
     }
 }

@@ -141,7 +141,8 @@ impl Suggestions {
     /// The last epoch of `trial` that counts for a proposal based on all trials below `through`,
     /// and the outcome at that epoch. `None` if it is not known yet.
     fn result(&self, study: &Study, trial: u32, through: u32) -> Option<(Epoch, Outcome)> {
-        let (spec, about) = (&study.creation.spec, &study.trials[trial as usize]);
+        let spec = &study.creation.spec;
+        let about = &study.trials[trial as usize];
         let has_arrived = spec.search.inputs == Inputs::Arrived;
         let epoch = if has_arrived { Epoch(u32::MAX) } else { self.named(trial, through) };
         let is_known = has_arrived || is_settled(about, epoch) || about.last_epoch() >= epoch;

@@ -132,7 +132,9 @@ impl UnderWay {
     /// far.
     pub(super) fn miss_all_until(&mut self, until: Moment) {
         let all: Vec<(NodeId, TrialId)> = self.missing.keys().copied().collect();
-        all.into_iter().for_each(|key| self.missing.set(key, until));
+        for key in all {
+            self.missing.set(key, until);
+        }
     }
 
     /// Removes and returns a trial whose wait for its checkpoint has timed out.
@@ -171,16 +173,23 @@ mod tests {
     #[test]
     fn a_unit_lost_once_goes_first_and_one_that_keeps_failing_last() {
         let mut line = UnderWay::default();
-        (0..4).for_each(|failures| line.insert(TrialId(failures), failures, Seq(0)));
+        for failures in 0..4 {
+            line.insert(TrialId(failures), failures, Seq(0));
+        }
         let since: Vec<u64> = (0..4).filter_map(|trial| line.since(TrialId(trial))).collect();
         assert_eq!(since, [1, hop::URGENT, 3 + hop::DEFERRED, 4 + 2 * hop::DEFERRED]);
     }
 
     #[test]
     fn a_trial_waits_for_its_checkpoint_for_a_while() {
-        let (mut line, maker) = (UnderWay::default(), NodeId(7));
-        (0..3).for_each(|trial| line.insert(TrialId(trial), 0, Seq(0)));
-        (0..3).for_each(|trial| line.miss(maker, TrialId(trial), Moment(50 + u64::from(trial))));
+        let mut line = UnderWay::default();
+        let maker = NodeId(7);
+        for trial in 0..3 {
+            line.insert(TrialId(trial), 0, Seq(0));
+        }
+        for trial in 0..3 {
+            line.miss(maker, TrialId(trial), Moment(50 + u64::from(trial)));
+        }
         assert_eq!(line.missing_of(maker), [0, 1, 2].map(TrialId));
         assert!(line.find(TrialId(0)) && !line.find(TrialId(0)));
         line.remove(TrialId(1));

@@ -19,7 +19,9 @@ fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
     let mut engine = Engine::new(study, Seq(1), Term(1), Digest::of(b"class"), Moment(0));
     let mut random = Random::new(3);
     let mut ends: BTreeMap<(u64, SlotId), Try> = BTreeMap::new();
-    let (mut now, mut busy, mut until) = (0, 0.0, 0);
+    let mut now = 0;
+    let mut busy = 0.0;
+    let mut until = 0;
     let mut events: Vec<Event> = Vec::new();
     for (node, held) in (1..).zip(nodes) {
         let held = held.iter().map(|(partition, rank)| (PartitionId(*partition), *rank));

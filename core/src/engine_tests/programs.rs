@@ -42,7 +42,8 @@ fn a_waiting_trial_is_parked_only_if_another_needs_its_slot() {
 #[test]
 fn a_new_leader_continues_a_process_where_it_waits() {
     let (mut leader, tries) = Leader::with_nodes(program(1, 3), [offer(1, [0]), offer(1, [0])]);
-    let (result, home) = (finished(&leader, tries[0], 1.0, None), tries[0].slot);
+    let result = finished(&leader, tries[0], 1.0, None);
+    let home = tries[0].slot;
     leader.tell(result.clone());
     let (mut next, _) = leader.successor();
     next.engine.expect_nodes(3);

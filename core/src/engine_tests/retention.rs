@@ -69,7 +69,8 @@ fn the_best_state_outlives_its_trial_until_a_better_one_is_durable() {
     let mut creation = creation(2, 1, 1);
     creation.spec.search.concurrency = Some(1);
     let (mut leader, tries) = Leader::with_nodes(creation, [offer(1, [0])]);
-    let (first, second) = (state(0, 1, 1), state(1, 1, 1));
+    let first = state(0, 1, 1);
+    let second = state(1, 1, 1);
     let next = leader.advance(tries[0], 2, 0.5);
     assert_eq!((next.unit, kept(&leader)), (train(1, 1, 0), vec![first]));
 

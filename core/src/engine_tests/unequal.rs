@@ -110,7 +110,9 @@ fn with_a_straggler(no_backups: bool) -> (Leader, Try, Vec<Try>) {
     let mut study = creation(2, 1, 1);
     study.spec.scheduling = Some(Scheduling { no_backups, ..Scheduling::default() });
     let (mut leader, _) = Leader::begin(study);
-    (1..=2).for_each(|node| drop(leader.tell(joined(node, 1, offer(1, [0])))));
+    for node in 1..=2 {
+        drop(leader.tell(joined(node, 1, offer(1, [0]))));
+    }
     let mut tries = started(&leader.persist());
     tries.extend(started(&leader.wait(1_500).tell(Event::Ticked)));
     let validation = leader.complete(tries[0], 1.0)[0];
@@ -147,13 +149,16 @@ fn a_backup_takes_over_when_the_originals_node_is_lost() {
 
 #[test]
 fn a_release_without_quarantines_can_read_their_events() {
-    let (study, name) = ("digits".to_owned(), "node2".to_owned());
+    let study = "digits".to_owned();
+    let name = "node2".to_owned();
     let what = Happening::NodeReadmitted { study: study.clone(), name };
     let entry = diary::Entry { number: 1, at: Moment(2), what, by: None, repeats: 0 };
     let bytes = minicbor::to_vec(&entry).unwrap();
     assert_eq!(minicbor::decode::<diary::Entry>(&bytes).unwrap(), entry);
     let mut older = minicbor::Decoder::new(&bytes);
     older.array().unwrap();
-    (0..2).for_each(|_| older.skip().unwrap());
+    for _ in 0..2 {
+        older.skip().unwrap();
+    }
     assert_eq!(older.decode::<Happening>().unwrap(), Happening::DataMoved { study });
 }

@@ -91,7 +91,8 @@ impl Arrivals {
         millis: f64,
         now: Moment,
     ) {
-        let (trial, at) = (candidate.trial, Moment(now.0 + millis as u64));
+        let trial = candidate.trial;
+        let at = Moment(now.0 + millis as u64);
         let Some(step) = next_in_cycle(candidate, step, partitions) else { return };
         self.steps.entry(step).or_default().insert((at, trial));
         self.trials.insert(trial, Arrival { step, at, cost: candidate.cost });

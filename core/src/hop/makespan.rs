@@ -59,10 +59,12 @@ struct Race {
 impl Race {
     /// Each node holds its own partition first, and the ones of the `replicas - 1` nodes before.
     fn new(order: Order, costs: Costs, size: (u32, u32), replicas: u32, seed: u64) -> Self {
-        let ((trials, nodes), mut random) = (size, Random::new(seed));
+        let (trials, nodes) = size;
+        let mut random = Random::new(seed);
         let mut runner = |_| {
             let size = if costs == Costs::Models { 1.0 + 5.0 * random.real() } else { 1.0 };
-            let (visited, place) = (Vec::new(), None);
+            let visited = Vec::new();
+            let place = None;
             Runner { size, epochs_done: 0, visited, place, since: 0, trained: 0.0 }
         };
         let runners = (0..trials).map(&mut runner).collect();
@@ -106,7 +108,9 @@ impl Race {
 
     /// Runs until all trials are done.
     fn run(mut self) -> Self {
-        (0..self.runners.len() as u32).for_each(|trial| self.line_up(trial));
+        for trial in 0..self.runners.len() as u32 {
+            self.line_up(trial);
+        }
         loop {
             while let Some(assignment) = self.with_planner(|planner, now| planner.next(now)) {
                 self.start(assignment);
@@ -130,7 +134,8 @@ impl Race {
     fn run_epoch_to_barrier(&mut self) {
         let trials: BTreeSet<TrialId> = (0..self.runners.len() as u32).map(TrialId).collect();
         let mut open: Vec<_> = self.slowness.keys().map(|node| (*node, trials.clone())).collect();
-        let (mut idle, mut running) = (trials, BTreeMap::new());
+        let mut idle = trials;
+        let mut running = BTreeMap::new();
         loop {
             for (node, open) in &mut open {
                 let ready: Vec<TrialId> = open.intersection(&idle).copied().collect();
@@ -224,7 +229,9 @@ pub fn ratio(scheduler: Scheduler, costs: Costs, size: (u32, u32), seed: u64) ->
         Scheduler::Planner(order) => Race::new(order, costs, size, 1, seed).run().ratio(),
         Scheduler::Cerebro => {
             let mut race = Race::new(Order::Free, costs, size, 1, seed);
-            (0..EPOCHS).for_each(|_| race.run_epoch_to_barrier());
+            for _ in 0..EPOCHS {
+                race.run_epoch_to_barrier();
+            }
             race.ratio()
         }
     }
@@ -255,7 +262,8 @@ mod tests {
             for size in [(8, 8), (16, 8), (16, 16), (32, 8)] {
                 let rotation = ratio(Order::Rotation, costs, size, 1);
                 assert!(rotation <= 1.02, "{size:?} {costs:?}: {rotation}");
-                let (free, plenty) = (ratio(Order::Free, costs, size, 1), size.0 >= 2 * size.1);
+                let free = ratio(Order::Free, costs, size, 1);
+                let plenty = size.0 >= 2 * size.1;
                 assert!(free <= if plenty { 1.02 } else { 1.05 }, "{size:?} {costs:?}: {free}");
             }
         }

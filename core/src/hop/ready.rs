@@ -25,7 +25,8 @@ struct Rank {
 
 impl Rank {
     fn of(order: Order, candidate: &Candidate) -> Self {
-        let (trial, since) = (candidate.trial, candidate.since);
+        let trial = candidate.trial;
+        let since = candidate.since;
         let class = match since {
             URGENT => 0,
             DEFERRED.. => 3,
@@ -95,12 +96,15 @@ fn micros(candidate: &Candidate) -> u64 {
 
 impl Ready {
     pub(super) fn new(order: Order) -> Self {
-        let (trials, lines, steps) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let trials = BTreeMap::new();
+        let lines = BTreeMap::new();
+        let steps = BTreeMap::new();
         Self { order, trials, lines, steps, deferred: BTreeSet::new(), newest: 0 }
     }
 
     pub(super) fn insert(&mut self, candidate: Candidate, home: Option<NodeId>) {
-        let (rank, trial) = (Rank::of(self.order, &candidate), candidate.trial);
+        let rank = Rank::of(self.order, &candidate);
+        let trial = candidate.trial;
         let moves = candidate.place.is_some() && candidate.place != home;
         let hops = self.order == Order::Rotation
             && moves

@@ -30,7 +30,8 @@ impl Planner {
         candidate: &Candidate,
         situation: &Situation<'_>,
     ) -> Option<NodeId> {
-        let (view, step) = (situation.view, candidate.steps[0]);
+        let view = situation.view;
+        let step = candidate.steps[0];
         if let Some(place) = candidate.place.filter(|place| view.serves(*place, step)) {
             return Some(place);
         }
@@ -54,7 +55,8 @@ impl Planner {
             return Found::Nothing(None);
         };
         let idle = situation.now.millis_since(since) as f64;
-        let (mut until, mut best): (Option<Moment>, Option<(f64, TrialId)>) = (None, None);
+        let mut until: Option<Moment> = None;
+        let mut best: Option<(f64, TrialId)> = None;
         let steps = self.ready.wanted(&node.offer);
         let last = |step| self.ready.last(step, situation.deferred_too).take(COMPARED_MAX);
         for waiting in steps.flat_map(last).take(COMPARED_MAX * COMPARED_MAX) {

@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn only_time_in_which_trials_waited_counts_and_it_is_forgotten_slowly() {
-        let (mut shortage, slot) = (Shortage::default(), slot(1, 0));
+        let mut shortage = Shortage::default();
+        let slot = slot(1, 0);
         let mark = shortage.begin(slot, Moment(0));
         shortage.note_waiting(true, Moment(400));
         shortage.note_waiting(true, Moment(700));
@@ -86,7 +87,8 @@ mod tests {
 
     #[test]
     fn a_slot_is_not_short_of_more_than_it_could_have_done() {
-        let (mut shortage, slot) = (Shortage::default(), slot(1, 0));
+        let mut shortage = Shortage::default();
+        let slot = slot(1, 0);
         shortage.note_waiting(true, Moment(0));
         let mark = shortage.begin(slot, Moment(0));
         shortage.end(slot, mark, Moment(1_000_000), 200.0);

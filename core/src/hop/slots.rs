@@ -119,7 +119,8 @@ impl Slots {
     /// Makes an idle slot search again from the start.
     fn look_anew(&mut self, slot: SlotId) {
         let Some(idle) = self.idle.get_mut(&slot) else { return };
-        let (since, steps) = (idle.since, std::mem::take(&mut idle.steps));
+        let since = idle.since;
+        let steps = std::mem::take(&mut idle.steps);
         self.unlist(slot, since, &steps);
         self.patience.remove(&slot);
         self.looking.remove(&slot);
@@ -140,7 +141,9 @@ impl Slots {
     pub(super) fn look_at_line(&mut self, node: NodeId) -> bool {
         let mut idle = self.idle.range(slots_of(node)).map(|(slot, _)| *slot);
         let other = idle.find(|slot| !self.unseen.contains(slot));
-        other.into_iter().for_each(|slot| self.look_anew(slot));
+        if let Some(slot) = other {
+            self.look_anew(slot);
+        }
         other.is_some()
     }
 
@@ -190,7 +193,9 @@ impl Slots {
                 self.waiting.entry(*step).or_default().insert((idle.since, slot));
             }
         }
-        until.into_iter().for_each(|until| self.patience.set(slot, until));
+        if let Some(until) = until {
+            self.patience.set(slot, until);
+        }
     }
 
     pub(super) fn note_waiting(&mut self, waiting: bool, now: Moment) {

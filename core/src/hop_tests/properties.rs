@@ -75,9 +75,13 @@ fn any_problem() -> impl Strategy<Value = Drawn> {
 fn solve(order: Order, drawn: &Drawn) -> Vec<Assignment> {
     let mut candidates = drawn.candidates.clone();
     if order == Order::Rotation {
-        candidates.iter_mut().for_each(|candidate| candidate.steps.truncate(1));
+        for candidate in candidates.iter_mut() {
+            candidate.steps.truncate(1);
+        }
     }
-    let (view, busy, slowness) = (&drawn.view, &drawn.busy, drawn.slowness.clone());
+    let view = &drawn.view;
+    let busy = &drawn.busy;
+    let slowness = drawn.slowness.clone();
     Problem { view, busy, idle: &[], slowness, candidates }.solve(order)
 }
 

@@ -73,7 +73,9 @@ impl Accounts {
 
     /// Requires record `seq` to be durable before any unit starts.
     pub(super) fn all_wait_for(&mut self, seq: Seq) {
-        self.trials.values_mut().for_each(|account| account.wait_for(seq));
+        for account in self.trials.values_mut() {
+            account.wait_for(seq);
+        }
     }
 
     /// A trial whose newest checkpoint is `state`.

@@ -40,7 +40,9 @@ impl Running {
     pub(super) fn end_on(&mut self, node: NodeId, slots: u32) {
         let gone = SlotId { node, index: slots }..=SlotId { node, index: u32::MAX };
         let gone: Vec<SlotId> = self.slots.range(gone).map(|(slot, _)| *slot).collect();
-        gone.into_iter().for_each(|slot| self.end(slot));
+        for slot in gone {
+            self.end(slot);
+        }
     }
 
     pub(super) fn on(&self, slot: SlotId) -> Option<&Try> {

@@ -175,7 +175,8 @@ mod tests {
 
     #[test]
     fn numbers_become_a_fifth_more_or_less() {
-        let (rate, mut dice) = (number(1e-4, 1.0), Random::new(2));
+        let rate = number(1e-4, 1.0);
+        let mut dice = Random::new(2);
         let near = (0..100).filter_map(|_| nearby(&rate, &Value::Float(0.1), &mut dice));
         let values = near.filter_map(|unit| rate.at(unit).as_f64());
         let steps = values.filter(|it| (it - 0.12).abs() < 1e-9 || (it - 0.08).abs() < 1e-9);

@@ -63,7 +63,8 @@ impl Halving {
     /// Hyperband's brackets, from large cohorts with an early first rung to small ones with a late
     /// one. All cost about the same.
     pub fn hyperband(min_epochs: u32, eta: u32, epochs: u32) -> Self {
-        let (eta, first) = (eta.max(2), min_epochs.max(1));
+        let eta = eta.max(2);
+        let first = min_epochs.max(1);
         let rungs =
             |from: u32| rungs(from, eta).take_while(|rung| *rung < epochs.into()).count() as u32;
         let most = rungs(first);
@@ -129,10 +130,13 @@ impl Policy for Halving {
             return Some(Decision::Continue);
         };
         let size = cohort.len() as u32;
-        let (reach, pass) = (self.reach(size, rung as u32), self.reach(size, rung as u32 + 1));
+        let reach = self.reach(size, rung as u32);
+        let pass = self.reach(size, rung as u32 + 1);
         let Some(own) = at.value_of(at.trial) else { return Some(Decision::Continue) };
         let direction = at.study.creation.spec.objective.direction;
-        let (mut ahead, mut arrived, mut open) = (0, 0, 0);
+        let mut ahead = 0;
+        let mut arrived = 0;
+        let mut open = 0;
         for other in cohort.clone().map(TrialId) {
             match at.value_of(other) {
                 Some(value) => {

@@ -61,7 +61,9 @@ impl Curves {
         spec.search.sampler = case.sampler;
         spec.search.policy = case.policy;
         spec.search.inputs = case.inputs;
-        let (slots, epochs, unevenness) = (case.slots, case.epochs, case.unevenness);
+        let slots = case.slots;
+        let epochs = case.epochs;
+        let unevenness = case.unevenness;
         // Each row of the table is used once: the nearest unused one to the proposal.
         let taken: RefCell<Vec<(Config, usize)>> = RefCell::default();
         let curve = |config: &Config| {
@@ -80,7 +82,8 @@ impl Curves {
 
     /// Adaptive samplers search the settings and get the nearest row; the others pick row numbers.
     fn space(&self, sampler: SamplerKind) -> Space {
-        let (last, points) = (self.losses.len() as i64 - 1, None);
+        let last = self.losses.len() as i64 - 1;
+        let points = None;
         if !sampler.learns() {
             let rows = Domain::Int { low: 0, high: last, scale: Scale::Linear, points };
             return Space::from([("row", rows)]);

@@ -103,7 +103,8 @@ impl AskAndTell {
     /// # Errors
     /// There is no such trial, or the number of values is wrong.
     pub fn tell(&mut self, trial: usize, values: &[f64]) -> Result<(), NotTold> {
-        let (found, expected) = (values.len(), self.directions.len());
+        let found = values.len();
+        let expected = self.directions.len();
         if trial >= self.configs.len() {
             return Err(NotTold::Unknown(trial));
         }

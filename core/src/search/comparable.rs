@@ -97,7 +97,9 @@ fn worst_in_everything(group: &[&Measured]) -> Measured {
     let mut worst = group[0].clone();
     for result in &group[1..] {
         worst.violation = worst.violation.max(result.violation);
-        worst.values.iter_mut().zip(&result.values).for_each(|(a, b)| *a = a.max(*b));
+        for (a, b) in worst.values.iter_mut().zip(&result.values) {
+            *a = a.max(*b);
+        }
     }
     worst
 }
@@ -161,7 +163,9 @@ mod tests {
             let violations: Vec<f64> = results.iter().map(|it| it.violation).collect();
             let results: Vec<(usize, &Measured)> = results.iter().enumerate().collect();
             let sorted = |mut fronts: Vec<Vec<usize>>| {
-                fronts.iter_mut().for_each(|front| front.sort_unstable());
+                for front in fronts.iter_mut() {
+                    front.sort_unstable();
+                }
                 fronts
             };
             for enough in [1, 10, 60] {

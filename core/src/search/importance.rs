@@ -63,9 +63,13 @@ fn variation(domain: &Domain, results: &[(f64, bool)]) -> f64 {
     }
     let kernel = kernel(domain, good);
     let cells = counted(domain, results);
-    let (mut varies, mut by_lot, mut whole) = (0.0, 0.0, 0.0);
+    let mut varies = 0.0;
+    let mut by_lot = 0.0;
+    let mut whole = 0.0;
     for at in 0..cells.len() {
-        let (mut near, mut near_good, mut squares) = (0.0, 0.0, 0.0);
+        let mut near = 0.0;
+        let mut near_good = 0.0;
+        let mut squares = 0.0;
         let from = (at + 1).saturating_sub(kernel.len());
         for (other, (count, good)) in
             cells.iter().enumerate().skip(from).take(at - from + kernel.len())

@@ -71,7 +71,9 @@ fn it_is_found_among_the_trials_of_a_sampler_that_learns() {
             results.push((point, cost));
         }
         let shares = importance(&mixed(), &results).unwrap();
-        sums.iter_mut().zip(shares).for_each(|(sum, share)| *sum += share);
+        for (sum, share) in sums.iter_mut().zip(shares) {
+            *sum += share;
+        }
     }
     // What else good trials have in common is different each time.
     assert_eq!(most(&sums), 1, "{sums:?}");

@@ -126,7 +126,8 @@ mod tests {
 
     /// The makespan of trials that take one unit of time each.
     fn rounds(search: &Search, trials: u32, slots: u32) -> u32 {
-        let (mut done, mut rounds) = (0, 0);
+        let mut done = 0;
+        let mut rounds = 0;
         while done < trials {
             let may_start = |it: &u32| search.rests_on(*it) <= done;
             done += (done..trials.min(done + slots)).take_while(may_start).count() as u32;

@@ -38,7 +38,8 @@ fn searched(
     trials: u32,
     outcome: impl Fn(&Config) -> Outcome,
 ) -> Vec<Config> {
-    let (mut history, mut configs) = (History::new(), Vec::new());
+    let mut history = History::new();
+    let mut configs = Vec::new();
     for trial in 0..trials {
         let config = next(kind, space, &history, trial).unwrap();
         history.push(space, &config, outcome(&config));
@@ -202,10 +203,12 @@ fn limits_come_before_objectives() {
 fn results_after_more_epochs_are_believed() {
     for kind in KINDS {
         // After one epoch the ranking is reversed; only a fifth of the trials train longer.
-        let (mut history, space) = (History::new(), square());
+        let mut history = History::new();
+        let space = square();
         for trial in 0..200 {
             let config = sampler(SamplerKind::Sobol);
-            let (models, history_none) = (&Models::default(), &History::new());
+            let models = &Models::default();
+            let history_none = &History::new();
             let ask =
                 Ask { space: &space, models, history: history_none, seed: 1, trial, planned: 9 };
             let config = config.propose(&ask).unwrap();
@@ -229,7 +232,8 @@ fn several_objectives_are_traded_against_each_other() {
     let space: Space =
         ["a", "b", "c", "d"].map(|name| (name.to_owned(), float())).into_iter().collect();
     let costs = |config: &Config| {
-        let (a, rest) = (number(config, "a"), ["b", "c", "d"].map(|name| number(config, name)));
+        let a = number(config, "a");
+        let rest = ["b", "c", "d"].map(|name| number(config, name));
         let away: f64 = rest.iter().map(|x| (x - 0.6).abs()).sum();
         vec![a + away, 1.0 - a + away]
     };

@@ -13,7 +13,8 @@ pub(super) fn dot(a: &[f64], b: &[f64]) -> f64 {
     const LANES: usize = 8;
     let mut sums = [0.0; LANES];
     // Plain loops, because chunk iterators cost a call for each of these short sums.
-    let ((a_parts, a_rest), (b_parts, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
+    let (a_parts, a_rest) = a.as_chunks::<LANES>();
+    let (b_parts, b_rest) = b.as_chunks::<LANES>();
     for at in 0..a_parts.len().min(b_parts.len()) {
         for lane in 0..LANES {
             sums[lane] += a_parts[at][lane] * b_parts[at][lane];
@@ -56,7 +57,9 @@ impl Triangle {
 
     /// Multiplies all entries by `factor`.
     pub(super) fn scale(&mut self, factor: f64) {
-        self.cells.iter_mut().for_each(|cell| *cell *= factor);
+        for cell in &mut self.cells {
+            *cell *= factor;
+        }
     }
 
     /// A rank-one update: adds `factor` times the outer product of `vector` with itself.
@@ -103,7 +106,9 @@ impl Triangle {
     /// The Cholesky factor L; `None` if the matrix is not positive definite.
     pub(super) fn factor(&self) -> Option<Self> {
         let mut factor = Self { size: 0, cells: Vec::with_capacity(self.cells.len()) };
-        (0..self.size).try_for_each(|row| factor.extend(self.row(row)))?;
+        for row in 0..self.size {
+            factor.extend(self.row(row))?;
+        }
         Some(factor)
     }
 
@@ -147,13 +152,16 @@ impl Triangle {
         let mut roots = vec![0.0; self.cells.len()];
         for at in 0..self.size {
             let (before, rest) = roots.split_at_mut(Self::start(at));
-            let (row, factors) = (&mut rest[..=at], self.row(at));
+            let row = &mut rest[..=at];
+            let factors = self.row(at);
             for (other, factor) in factors[..at].iter().enumerate() {
                 let start = Self::start(other);
                 add(row, -factor, &before[start..=start + other]);
             }
             row[at] = 1.0;
-            row.iter_mut().for_each(|cell| *cell /= factors[at]);
+            for cell in row.iter_mut() {
+                *cell /= factors[at];
+            }
         }
         let mut cells = vec![0.0; self.cells.len()];
         for at in 0..self.size {
@@ -192,7 +200,8 @@ mod tests {
     #[test]
     fn a_matrix_times_its_inverse_is_one() {
         let inverse = matrix().factor().unwrap().inverse();
-        let (a, b) = (inverse.row(1), inverse.row(2));
+        let a = inverse.row(1);
+        let b = inverse.row(2);
         assert!(near(
             &[4.0 * b[0] + 2.0 * b[1], 2.0 * a[0] + 5.0 * a[1] + 3.0 * b[1]],
             &[0.0, 1.0]

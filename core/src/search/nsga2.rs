@@ -5,7 +5,7 @@
 use super::comparable::{best_fronts, comparable};
 use super::pareto::crowding;
 use super::seen::{Seen, evenly};
-use super::{Ask, Dice, Sampler};
+use super::{Ask, Rng, Sampler};
 use crate::space::{Domain, Point};
 use crate::value::Config;
 
@@ -64,10 +64,11 @@ fn parents<'a>(ask: &Ask<'a>, size: u32) -> Vec<&'a [f64]> {
 }
 
 /// A child of two parents, each chosen by a binary tournament.
-fn child(ask: &Ask<'_>, parents: &[&[f64]], dice: &mut Dice) -> Point {
+fn child(ask: &Ask<'_>, parents: &[&[f64]], dice: &mut Rng) -> Point {
     let last = parents.len() as u64 - 1;
     let mut parent = || parents[dice.from(0..=last).min(dice.from(0..=last)) as usize];
-    let (first, second) = (parent(), parent());
+    let first = parent();
+    let second = parent();
     let second = if dice.chance(CROSSOVERS) { second } else { first };
     let changes = 1.0 / ask.space.len().max(1) as f64;
     let axes = ask.space.domains.values().zip(first.iter().zip(second));
@@ -81,7 +82,7 @@ fn child(ask: &Ask<'_>, parents: &[&[f64]], dice: &mut Dice) -> Point {
 
 /// Crosses one coordinate: simulated binary crossover (SBX) for ordered domains, else one parent's
 /// value. It is random if the parameter is inactive in both.
-fn crossed(domain: &Domain, first: f64, second: f64, dice: &mut Dice) -> f64 {
+fn crossed(domain: &Domain, first: f64, second: f64, dice: &mut Rng) -> f64 {
     let (first, second) = if dice.chance(0.5) { (first, second) } else { (second, first) };
     if first.is_nan() || second.is_nan() {
         return if first.is_nan() && second.is_nan() { dice.real() } else { first.max(second) };
@@ -89,19 +90,23 @@ fn crossed(domain: &Domain, first: f64, second: f64, dice: &mut Dice) -> f64 {
     if !domain.is_ordered() || dice.chance(0.5) {
         return first;
     }
-    let (first, second) = (within(domain, first, dice), within(domain, second, dice));
-    let (share, power) = (dice.real(), 1.0 / (CROSSOVER_INDEX + 1.0));
+    let first = within(domain, first, dice);
+    let second = within(domain, second, dice);
+    let share = dice.real();
+    let power = 1.0 / (CROSSOVER_INDEX + 1.0);
     let spread = if share < 0.5 { 2.0 * share } else { 0.5 / (1.0 - share) };
     let spread = libm::pow(spread, power);
     (0.5 * ((1.0 + spread) * first + (1.0 - spread) * second)).clamp(0.0, 1.0)
 }
 
 /// Polynomial mutation for ordered domains; a random value for categories.
-fn mutated(domain: &Domain, at: f64, dice: &mut Dice) -> f64 {
+fn mutated(domain: &Domain, at: f64, dice: &mut Rng) -> f64 {
     if !domain.is_ordered() {
         return dice.real();
     }
-    let (at, share, power) = (within(domain, at, dice), dice.real(), 1.0 / (MUTATION_INDEX + 1.0));
+    let at = within(domain, at, dice);
+    let share = dice.real();
+    let power = 1.0 / (MUTATION_INDEX + 1.0);
     if share < 0.5 {
         at * libm::pow(2.0 * share, power)
     } else {
@@ -111,7 +116,7 @@ fn mutated(domain: &Domain, at: f64, dice: &mut Dice) -> f64 {
 
 /// A random position within the cell of a discrete value. Small steps from its centre would never
 /// leave it.
-fn within(domain: &Domain, at: f64, dice: &mut Dice) -> f64 {
+fn within(domain: &Domain, at: f64, dice: &mut Rng) -> f64 {
     let part = domain.values_len().map_or(0.0, |count| 1.0 / count as f64);
     (at + part * (dice.real() - 0.5)).clamp(0.0, 1.0)
 }

@@ -21,7 +21,8 @@ pub fn fronts(costs: &[Vec<f64>], violations: &[f64], enough: usize) -> Vec<Vec<
         violations[a] < violations[b]
             || (violations[a] == violations[b] && dominates(&costs[a], &costs[b]))
     };
-    let (mut fronts, mut placed) = (Vec::<Vec<usize>>::new(), 0);
+    let mut fronts = Vec::<Vec<usize>>::new();
+    let mut placed = 0;
     for place in order {
         // A result that is dominated in one front is dominated in all earlier fronts.
         let front = fronts.partition_point(|front| front.iter().any(|other| beats(*other, place)));
@@ -56,7 +57,8 @@ pub fn crowding(costs: &[Vec<f64>]) -> Vec<f64> {
         let cost = |place: usize| costs[place][objective];
         let mut order: Vec<usize> = (0..costs.len()).collect();
         order.sort_by(|a, b| cost(*a).total_cmp(&cost(*b)));
-        let (first, last) = (order[0], order[order.len() - 1]);
+        let first = order[0];
+        let last = order[order.len() - 1];
         (distances[first], distances[last]) = (f64::INFINITY, f64::INFINITY);
         for around in order.windows(3) {
             let share = (cost(around[2]) - cost(around[0])) / (cost(last) - cost(first));
@@ -91,7 +93,8 @@ pub fn contributions(costs: &[Vec<f64>], reference: &[f64]) -> Vec<f64> {
 fn sliced(mut costs: Vec<&[f64]>, reference: &[f64]) -> f64 {
     let last = reference.len() - 1;
     costs.sort_by(|a, b| a[last].total_cmp(&b[last]));
-    let (mut volume, mut least) = (0.0, f64::INFINITY);
+    let mut volume = 0.0;
+    let mut least = f64::INFINITY;
     for (place, cost) in costs.iter().enumerate() {
         let end = costs.get(place + 1).map_or(reference[last], |next| next[last]);
         least = least.min(cost[0]);
@@ -144,8 +147,8 @@ mod tests {
             let mut left: Vec<usize> = (0..60).collect();
             for front in fronts(&costs, &limits, 60) {
                 let best = |a: &usize| !left.iter().any(|b| beats(*b, *a));
-                let (mut expected, mut found): (Vec<usize>, _) =
-                    (left.iter().copied().filter(best).collect(), front);
+                let mut expected: Vec<usize> = left.iter().copied().filter(best).collect();
+                let mut found = front;
                 expected.sort_unstable();
                 found.sort_unstable();
                 assert_eq!(found, expected);

@@ -28,7 +28,8 @@ impl Problem {
     /// order of the parameters, the last one changing fastest. The objective is the normalised
     /// regret, see [`Spread::regret`].
     pub fn of_table(name: String, space: Space, costs: Vec<f64>) -> Self {
-        let (spread, lists) = (Spread::of(costs.iter().copied()), space.clone());
+        let spread = Spread::of(costs.iter().copied());
+        let lists = space.clone();
         let value = move |config: &Config| {
             let point = lists.point_of(config);
             let places = point.iter().zip(lists.domains.values());
@@ -81,7 +82,9 @@ impl Problem {
         let asked =
             AskAndTell::new(self.space.clone(), search.sampler, &[Direction::Minimize], seed);
         let mut asked = asked.planned(trials as u32).like(search);
-        let (mut values, mut told, mut regrets) = (Vec::new(), 0, Vec::<f64>::new());
+        let mut values = Vec::new();
+        let mut told = 0;
+        let mut regrets = Vec::<f64>::new();
         for trial in 0..trials {
             while told < search.rests_on(trial as u32) as usize {
                 asked.tell(told, &values[told..=told]).expect("it was asked for");
@@ -114,7 +117,8 @@ fn numbers(config: &Config) -> Vec<f64> {
 
 fn branin() -> Problem {
     let value = |config: &Config| {
-        let (x, y) = (number(config, "x0"), number(config, "x1"));
+        let x = number(config, "x0");
+        let y = number(config, "x1");
         let bend = y - 5.1 / (4.0 * PI * PI) * x * x + 5.0 / PI * x - 6.0;
         bend * bend + 10.0 * (1.0 - 1.0 / (8.0 * PI)) * libm::cos(x) + 10.0
     };
@@ -161,7 +165,8 @@ fn ackley10() -> Problem {
     let value = |config: &Config| {
         let x = numbers(config);
         let mean = |f: fn(f64) -> f64| x.iter().map(|x| f(*x)).sum::<f64>() / x.len() as f64;
-        let (squares, waves) = (mean(|x| x * x), mean(|x| libm::cos(TAU * x)));
+        let squares = mean(|x| x * x);
+        let waves = mean(|x| libm::cos(TAU * x));
         20.0 + std::f64::consts::E - 20.0 * libm::exp(-0.2 * libm::sqrt(squares)) - libm::exp(waves)
     };
     // The minimum does not lie in the middle of the space.

@@ -21,7 +21,8 @@ impl Sampler for Sobol {
         if ask.space.len() > MAX_DIMENSIONS {
             return None;
         }
-        let (round, point) = (ask.trial / MAX_POINTS, ask.trial % MAX_POINTS);
+        let round = ask.trial / MAX_POINTS;
+        let point = ask.trial % MAX_POINTS;
         let seed = Seed::of_study(ask.seed).child("sobol").child(&round.to_string());
         ask.first_permitted(|draw| {
             let seed = if draw == 0 { seed } else { seed.child(&draw.to_string()) };

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::constraint::Constraint;
-use crate::random::Random as Dice;
+use crate::random::Random as Rng;
 use crate::space::{Condition, Domain, Scale};
 use crate::value::Value;
 
@@ -78,7 +78,7 @@ fn everything() -> Space {
 }
 
 /// A random outcome, including extreme values.
-fn anything(dice: &mut Dice, objectives: usize) -> Outcome {
+fn anything(dice: &mut Rng, objectives: usize) -> Outcome {
     let special = [f64::INFINITY, f64::NEG_INFINITY, f64::MAX, f64::MIN, 0.0, 1.0, 1.0, 1e-300];
     match dice.from(0..=9) {
         0 => Outcome::Pending,
@@ -97,7 +97,7 @@ fn anything(dice: &mut Dice, objectives: usize) -> Outcome {
 fn whatever_came_before_the_next_proposal_is_sound() {
     for kind in KINDS {
         for seed in 0..6 {
-            let mut dice = Dice::new(seed);
+            let mut dice = Rng::new(seed);
             let objectives = 1 + seed as usize % 3;
             let search = Search::new(kind, everything());
             let search = search.run(35, |_| anything(&mut dice, objectives));
@@ -120,7 +120,8 @@ fn what_always_ends_in_the_same_way_teaches_nothing_and_harms_nothing() {
     for kind in KINDS {
         for end in &ends {
             let search = Search::new(kind, cube(2)).run(40, |_| end.clone());
-            let (mut low, mut high) = (0, 0);
+            let mut low = 0;
+            let mut high = 0;
             for (point, _) in search.history.all() {
                 low += usize::from(point[0] < 0.5);
                 high += usize::from(point[0] >= 0.5);
@@ -197,7 +198,8 @@ fn where_trials_fail_or_break_limits_few_others_follow() {
     for kind in KINDS {
         for fails in [true, false] {
             let search = Search::new(kind, cube(2)).run(60, |config| {
-                let (x, y) = (number(config, "x000"), number(config, "x001"));
+                let x = number(config, "x000");
+                let y = number(config, "x001");
                 let violation = (0.5 - x).max(0.0);
                 match fails && violation > 0.0 {
                     true => Outcome::Failed,
@@ -216,7 +218,8 @@ fn where_trials_fail_or_break_limits_few_others_follow() {
 #[test]
 fn of_several_objectives_the_whole_front_is_searched() {
     let search = Search::new(SamplerKind::Gp, cube(2)).run(45, |config| {
-        let (x, y) = (number(config, "x000"), number(config, "x001"));
+        let x = number(config, "x000");
+        let y = number(config, "x001");
         let values = vec![x * x + y, (1.0 - x) * (1.0 - x) + y];
         Outcome::Measured(Measured { values, ..Measured::of(0.0) })
     });

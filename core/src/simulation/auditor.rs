@@ -92,7 +92,9 @@ impl World {
     pub(super) fn audit_removal(&mut self, at: usize, blob: Digest) {
         let needed = needs_any(&self.catalog, &blob);
         let elsewhere = self.machines.iter().any(|machine| machine.disk.contains(&blob));
-        if let Some(study) = needed.filter(|_| !elsewhere) {
+        if let Some(study) = needed
+            && !elsewhere
+        {
             self.accuse(|| format!("machine {at} removes {blob}, the last one; {study} needs it"));
         }
     }

@@ -124,7 +124,8 @@ impl World {
         self.term = Term(self.term.0 + 1);
         self.leaderless = None;
         self.outcome.elections += u64::from(self.term.0 > 1);
-        let (term, life) = (self.term, self.machines[at].life());
+        let term = self.term;
+        let life = self.machines[at].life();
         let leading = Leading::new(at, term, self);
         self.note(|| format!("{life} leads in {term}"));
         self.leaders.insert(term, leading);
@@ -149,7 +150,8 @@ impl World {
         let earlier: Vec<Term> = self.leaders.keys().copied().filter(|t| *t < current).collect();
         for term in earlier {
             let Some(leader) = self.leaders.get(&term) else { continue };
-            let (at, dead) = (leader.at, !self.machines[leader.at].lives(leader.boot));
+            let at = leader.at;
+            let dead = !self.machines[leader.at].lives(leader.boot);
             if dead || (self.has_majority(at) && self.random.chance(0.3)) {
                 self.leaders.remove(&term);
             }

@@ -40,7 +40,9 @@ impl Disk {
     /// Resets the stamps, which do not survive a restart.
     pub(super) fn restart(&mut self) {
         self.newest = 0;
-        self.blobs.values_mut().for_each(|stamp| *stamp = Stamp(0));
+        for stamp in self.blobs.values_mut() {
+            *stamp = Stamp(0);
+        }
     }
 
     pub(super) fn blobs(&self) -> impl Iterator<Item = &Digest> {

@@ -90,7 +90,11 @@ impl World {
         match fault {
             Fault::Killed(at) => self.kill(at),
             Fault::KilledInTurn => self.kill_in_turn(),
-            Fault::AllKilled => (0..self.machines.len()).for_each(|at| self.kill(at)),
+            Fault::AllKilled => {
+                for at in 0..self.machines.len() {
+                    self.kill(at);
+                }
+            }
             Fault::Wiped(at) => self.wipe(at),
             Fault::Vanished(at) => self.vanish(at),
             Fault::Frozen(at) => self.freeze(at, None),

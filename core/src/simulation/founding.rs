@@ -84,7 +84,9 @@ pub(super) fn found(seed: u64, trace: Option<&mut Trace>) -> Result<u64, Failed>
     let mut world = Beginning::draw(seed);
     let outcome = world.run();
     if let Some(trace) = trace {
-        world.lines.drain(..).for_each(|line| trace.push(line));
+        for line in world.lines.drain(..) {
+            trace.push(line);
+        }
     }
     outcome.map_err(|what| Failed {
         seed,
@@ -185,7 +187,8 @@ impl Beginning {
         if self.now.0 < STORMY_MILLIS && self.random.chance(0.002) {
             return self.strike(at);
         }
-        let (node, now) = (self.places[at].node, self.now);
+        let node = self.places[at].node;
+        let now = self.now;
         let belonging = self.places[at].belonging();
         self.places[at].heard.insert(at, Heard { node, belonging, at: now });
         if self.random.chance(0.4) {
@@ -271,7 +274,8 @@ impl Beginning {
 
     fn look(&mut self, at: usize) {
         let others = self.others(at);
-        let (now, place) = (self.now, &mut self.places[at]);
+        let now = self.now;
+        let place = &mut self.places[at];
         let heard = place.seeds.iter().all(|seed| place.heard.contains_key(seed));
         match place.founding.look(now, &others, heard) {
             FoundingStep::Wait => {}

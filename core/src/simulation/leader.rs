@@ -22,7 +22,8 @@ pub(super) struct Leading {
 
 impl Leading {
     pub(super) fn new(at: usize, term: Term, world: &World) -> Self {
-        let (catalog, replicas) = (&world.catalog, world.scenario.replicas);
+        let catalog = &world.catalog;
+        let replicas = world.scenario.replicas;
         let leader =
             Leader::new(catalog, term, world.scenario.unequal.class_of(at), replicas, world.now);
         let boot = world.machines[at].boot;
@@ -102,7 +103,8 @@ impl World {
     /// A machine's liveness according to gossip, which routes around a partition between two
     /// machines.
     fn presence(&self, at: usize) -> Presence {
-        let (machine, now) = (&self.machines[at], self.now);
+        let machine = &self.machines[at];
+        let now = self.now;
         let silent = machine.silent_since.map(|since| now.millis_since(since));
         let slander = machine.slandered.filter(|(until, _)| *until > now);
         match (silent, slander) {
@@ -115,7 +117,8 @@ impl World {
     /// Passes every machine's gossip and session state to a leader.
     fn look_around(&mut self, term: Term) {
         for at in 0..self.machines.len() {
-            let (id, life) = (self.machines[at].id, self.machines[at].life());
+            let id = self.machines[at].id;
+            let life = self.machines[at].life();
             let presence = self.presence(at);
             let Some(from) = self.leaders.get(&term).map(|it| it.at) else { return };
             let session = self.has_session(from, at);

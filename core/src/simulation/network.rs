@@ -54,7 +54,9 @@ impl World {
 
     pub(super) fn lose_sessions_of(&mut self, machine: usize) {
         let others = 0..self.machines.len();
-        others.for_each(|other| self.lose_session(machine, other, 0));
+        for other in others {
+            self.lose_session(machine, other, 0);
+        }
     }
 
     /// Partitions one direction of a link for a while.
@@ -72,7 +74,8 @@ impl World {
     /// Sends a message, which may be lost.
     pub(super) fn send(&mut self, from: &Life, to: &Life, letter: Letter) {
         let (Some(a), Some(b)) = (self.place(from), self.place(to)) else { return };
-        let (now, here) = (self.now, a == b);
+        let now = self.now;
+        let here = a == b;
         let stormy = now.0 <= self.scenario.stormy_millis;
         let lost = !here && stormy && self.random.chance(self.scenario.losses);
         let down = self.link(a, b).down_until > now;
@@ -90,7 +93,9 @@ impl World {
         let at = Moment(now.0 + delay).max(link.last[way]).max(link.cut_until[way]);
         link.last[way] = at;
         let session = link.session;
-        let (from, to, letter) = (from.clone(), to.clone(), Box::new(letter));
+        let from = from.clone();
+        let to = to.clone();
+        let letter = Box::new(letter);
         let delivered = Happening::Delivered { from, to, session, letter };
         let delay = at.millis_since(now);
         if twice {

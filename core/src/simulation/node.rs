@@ -82,7 +82,8 @@ impl World {
                 }
             }
             NodeCommand::List(term) => {
-                let (boot, blobs) = (machine.boot, machine.disk.list());
+                let boot = machine.boot;
+                let blobs = machine.disk.list();
                 let delay = self.random.from(0..=30);
                 let listed = NodeEvent::Listed(term, blobs, ROOM);
                 self.plan(delay, Happening::Told { machine: at, boot, event: Box::new(listed) });
@@ -98,10 +99,13 @@ impl World {
     /// Starts a unit on a trainer.
     fn begin(&mut self, at: usize, study: StudyId, start: Box<Start>) {
         self.jobs += 1;
-        let (began, number, attempt) = (self.now, self.jobs, start.attempt);
+        let began = self.now;
+        let number = self.jobs;
+        let attempt = start.attempt;
         let jitter = 0.97 + 0.06 * self.random.real();
         let Some(plan) = self.plan_of(study) else { return };
-        let (hangs, size) = (plan.hangs, plan.size(attempt.unit.trial));
+        let hangs = plan.hangs;
+        let size = plan.size(attempt.unit.trial);
         let mut millis =
             (plan.unit_millis as f64 * size * self.machines[at].slowness * jitter) as u64;
         if self.is_broken_for(at, plan) || self.obstacle(at, study, &attempt).is_some() {
@@ -147,7 +151,8 @@ impl World {
             return;
         }
         let Some(job) = jobs.remove(&slot) else { return };
-        let (study, attempt) = (job.study, job.start.attempt);
+        let study = job.study;
+        let attempt = job.start.attempt;
         if self.plan_of(study).is_some_and(|plan| plan.kills_its_node(attempt.unit.trial)) {
             // Keep the job, so that the next process reports it as interrupted.
             self.machines[at].jobs.insert(slot, job);

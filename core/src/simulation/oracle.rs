@@ -93,7 +93,8 @@ fn is_data_of(world: &World, node: NodeId, blob: &Digest) -> bool {
 pub(super) fn what_is_open(world: &World) -> String {
     let studies = world.catalog.studies().map(|(id, listed)| {
         let ended = listed.study.trials.iter().filter(|trial| trial.end.is_some()).count();
-        let (phase, placement) = (&listed.study.phase, &listed.placement);
+        let phase = &listed.study.phase;
+        let placement = &listed.placement;
         format!("{id} {phase:?} with {ended} ended trials, placed on {placement:?}")
     });
     let studies: Vec<String> = studies.collect();
@@ -120,7 +121,8 @@ pub(super) fn words(happening: &Happening) -> String {
 fn letter_words(letter: &Letter) -> String {
     match letter {
         Letter::Order(term, Order::Start { study, start, sources, .. }) => {
-            let (unit, fence) = (start.attempt.unit, start.attempt.fence);
+            let unit = start.attempt.unit;
+            let fence = start.attempt.fence;
             format!(
                 "{term}: start {study} {unit} ({fence}) on {}, from {sources:?}",
                 start.attempt.slot
@@ -133,7 +135,9 @@ fn letter_words(letter: &Letter) -> String {
         Letter::Order(term, order) => format!("{term}: {order:?}"),
         Letter::Beat(term, number) => format!("{term}: beat {number}"),
         Letter::News(term, News::Report { report, .. }) => {
-            let (node, blobs, told) = (report.node, report.held.len(), report.told.len());
+            let node = report.node;
+            let blobs = report.held.len();
+            let told = report.told.len();
             format!("{term}: {node} reports {blobs} blobs, tells {told} things")
         }
         Letter::News(term, News::Arrived { blob, .. }) => {

@@ -56,7 +56,9 @@ impl Scenario {
     pub fn draw(seed: u64) -> Self {
         let mut scenario = Self::draw_without_programs(seed);
         let mut random = Random::new(!seed);
-        scenario.studies.iter_mut().for_each(|study| study.draw_program(&mut random));
+        for study in scenario.studies.iter_mut() {
+            study.draw_program(&mut random);
+        }
         scenario.unequal = Unequal::draw(scenario.machines.len(), &mut random);
         scenario
     }

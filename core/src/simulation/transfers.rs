@@ -55,7 +55,8 @@ impl World {
         let left = self.transfer_millis.get(&blob).copied().unwrap_or(1);
         let left =
             left * (1 + self.scenario.unequal.congestion) + self.scenario.unequal.round_trip_millis;
-        let (boot, waiting) = (self.machines[at].boot, vec![who]);
+        let boot = self.machines[at].boot;
+        let waiting = vec![who];
         let transfer = Transfer { boot, sources, visits: 0, left, from: None, waiting };
         self.transfers.insert((at, blob), transfer);
         self.visit(at, blob);
@@ -132,7 +133,9 @@ impl World {
             self.machines[at].disk.insert(blob);
             self.outcome.moved += 1;
         }
-        transfer.waiting.into_iter().for_each(|who| self.fetched(at, who, blob, outcome));
+        for who in transfer.waiting {
+            self.fetched(at, who, blob, outcome);
+        }
     }
 
     fn fetched(&mut self, at: usize, who: Waiting, blob: Digest, got: Result<bool, Trouble>) {

@@ -79,7 +79,8 @@ impl World {
         let machine = self.machines.iter().find(|machine| machine.id == commit.slot.node);
         let (Some(machine), Some(listed)) = (machine, self.catalog.study(id)) else { return };
         self.outcome.useful_millis += (commit.output.millis as f64 / machine.slowness) as u64;
-        let (class, study) = (self.scenario.unequal.class_of(machine.index), &listed.study);
+        let class = self.scenario.unequal.class_of(machine.index);
+        let study = &listed.study;
         let is_named = commit.numerics.or(study.numerics.last().copied()) == Some(class);
         if !is_named || (commit.numerics.is_some() && !study.creation.spec.runs_in_any_class()) {
             self.accuse(|| format!("{} of {id} was computed in the wrong class", commit.unit));
@@ -106,7 +107,8 @@ impl World {
     }
 
     pub(super) fn judge_waste(&self) -> Result<(), String> {
-        let (computed, useful) = (self.outcome.computed_millis, self.outcome.useful_millis);
+        let computed = self.outcome.computed_millis;
+        let useful = self.outcome.useful_millis;
         let trial = |it: &StudyPlan| it.unit_millis * it.spread * u64::from(it.epochs);
         let longest = self.scenario.studies.iter().map(trial).max().unwrap_or(0);
         let wasted = computed.saturating_sub(useful);

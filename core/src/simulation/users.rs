@@ -45,7 +45,9 @@ impl World {
         if !self.leader().is_some_and(|leader| self.machines[leader.at].is_well(self.now)) {
             return;
         }
-        (0..self.creations.len()).for_each(|at| self.submit(at));
+        for at in 0..self.creations.len() {
+            self.submit(at);
+        }
         self.resume_what_waits();
         self.remove_what_is_over();
     }

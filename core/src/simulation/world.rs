@@ -150,7 +150,8 @@ impl World {
         world.plan(2, Happening::Visited);
         for _ in 0..world.scenario.faults {
             let stormy = world.scenario.stormy_millis;
-            let (fault, delay) = (world.draw_fault(), world.random.from(0..=stormy));
+            let fault = world.draw_fault();
+            let delay = world.random.from(0..=stormy);
             world.plan(delay, Happening::Struck(fault));
         }
         if let Some((machine, at, millis)) = world.scenario.unequal.freeze {
@@ -174,7 +175,9 @@ impl World {
             }
             self.happen(happening);
             if let (Some(trace), Some(lines)) = (&mut trace, &mut self.lines) {
-                lines.drain(..).for_each(|line| trace.push(format!("{:>13}{line}", "")));
+                for line in lines.drain(..) {
+                    trace.push(format!("{:>13}{line}", ""));
+                }
             }
             if let Some(what) = self.broken.take() {
                 return Err(self.failed(what));

@@ -207,7 +207,9 @@ impl Domain {
             }
             Domain::Int { low, high, scale, .. } => {
                 let number = value.as_i64().filter(|number| (low..=high).contains(&number))?;
-                let (low, high, number) = (*low as f64, *high as f64, number as f64);
+                let low = *low as f64;
+                let high = *high as f64;
+                let number = number as f64;
                 Some(match scale {
                     Scale::Linear => (number - low + 0.5) / (high - low + 1.0),
                     Scale::Log => log_place(low - 0.5, high + 0.5, number),
@@ -271,7 +273,8 @@ impl Domain {
                 Ok(values)
             }
             Domain::Int { low, high, scale, points: Some(points) } => {
-                let (low, high) = (*low as f64, *high as f64);
+                let low = *low as f64;
+                let high = *high as f64;
                 let mut values: Vec<Value> = spread(*points)
                     .map(|unit| between(low, high, *scale, unit))
                     .map(|value| Value::Int(libm::round(value) as i64))
@@ -360,12 +363,14 @@ fn step_place(low: f64, high: f64, step: f64, number: f64) -> Option<f64> {
 
 /// Uses `libm` rather than the platform's math library, for the same bits on every machine.
 fn log_between(low: f64, high: f64, unit: f64) -> f64 {
-    let (low, high) = (libm::log(low), libm::log(high));
+    let low = libm::log(low);
+    let high = libm::log(high);
     libm::exp(low + unit * (high - low))
 }
 
 fn log_place(low: f64, high: f64, number: f64) -> f64 {
-    let (low, high) = (libm::log(low), libm::log(high));
+    let low = libm::log(low);
+    let high = libm::log(high);
     ((libm::log(number) - low) / (high - low)).clamp(0.0, 1.0)
 }
 

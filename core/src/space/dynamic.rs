@@ -93,7 +93,8 @@ impl Domain {
                 )
             }
             (_, _, Some((a, b))) => {
-                let (low, high) = (a.0.min(b.0), a.1.max(b.1));
+                let low = a.0.min(b.0);
+                let high = a.1.max(b.1);
                 let is_log = low > 0.0 && (a.2 == Scale::Log || b.2 == Scale::Log);
                 let scale = match (a.2, b.2) {
                     (Scale::Step(_), _) if (a.0, a.2) == (b.0, b.2) => a.2,

@@ -179,12 +179,15 @@ impl Study {
 
     fn unpin(&mut self, through: Epoch) {
         let pinned = self.trials.iter_mut().filter(|trial| !trial.pinned.is_empty());
-        pinned.for_each(|trial| trial.unpin(through));
+        for trial in pinned {
+            trial.unpin(through);
+        }
     }
 
     /// Reopens the trials that the new budget extends, and an ended study if there is work left.
     fn change_budget(&mut self, budget: Budget) {
-        let (search, trials) = (&self.creation.spec.search, self.trials.len());
+        let search = &self.creation.spec.search;
+        let trials = self.trials.len();
         if trials > 0 && search.known.len() + trials > search.design() {
             self.rested_on = self.rests_on(trials as u32 - 1);
         }

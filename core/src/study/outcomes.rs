@@ -128,7 +128,8 @@ impl Study {
     pub(super) fn retry(&mut self, id: TrialId) -> Result<(), Contradiction> {
         let trial = self.trial(id).ok_or(Contradiction::UnknownTrial(id))?;
         if !trial.can_retry() {
-            let (what, why) = (format!("retry of {id}"), "it has not failed".to_owned());
+            let what = format!("retry of {id}");
+            let why = "it has not failed".to_owned();
             return Err(Contradiction::Progress { what, why });
         }
         if !trial.resumes_on_retry() {
@@ -166,7 +167,9 @@ impl Study {
         let Some(program) = &commit.output.program else { return };
         self.annotate(commit.unit, program.annotations.as_ref());
         self.repeated_epochs += u64::from(program.repeated_epochs);
-        program.warnings.iter().for_each(|warning| self.warn(warning, commit.unit.trial));
+        for warning in program.warnings.iter() {
+            self.warn(warning, commit.unit.trial);
+        }
     }
 
     fn warn(&mut self, warning: &str, trial: TrialId) {

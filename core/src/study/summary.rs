@@ -56,7 +56,9 @@ impl Study {
         let (trials, costs): (Vec<&Trial>, Vec<Vec<f64>>) =
             self.ranking().into_iter().filter_map(|trial| Some((trial, costs(&trial)?))).unzip();
         let mut front = fronts(&costs, &vec![0.0; costs.len()], 1).into_iter().next();
-        front.iter_mut().for_each(|places| places.sort_unstable());
+        for places in front.iter_mut() {
+            places.sort_unstable();
+        }
         front.into_iter().flatten().map(|at| trials[at]).collect()
     }
 

@@ -24,8 +24,11 @@ fn why(contradiction: Contradiction) -> String {
 }
 
 fn failed(trial: u32) -> Record {
-    let (unit, fence, slot) = (train(trial, 1, 0), fence(1, 1), slot(1, 0));
-    let (failure, others) = (Failure::TrainerLost, Others::default());
+    let unit = train(trial, 1, 0);
+    let fence = fence(1, 1);
+    let slot = slot(1, 0);
+    let failure = Failure::TrainerLost;
+    let others = Others::default();
     Record::UnitFailed { annotations: None, unit, fence, slot, failure, others }
 }
 
@@ -41,7 +44,8 @@ fn a_journal_begins_with_the_creation_and_has_no_other() {
 #[test]
 fn terms_rise() {
     for found in [2, 3] {
-        let (current, found) = (Term(3), Term(found));
+        let current = Term(3);
+        let found = Term(found);
         let contradiction = refusal(vec![term_began(3)], term_began(found.0));
         assert_eq!(contradiction, Contradiction::Term { current, found });
     }
@@ -50,7 +54,8 @@ fn terms_rise() {
 #[test]
 fn trials_are_numbered_without_gaps() {
     for number in [0, 2] {
-        let (expected, found) = (TrialId(1), TrialId(number));
+        let expected = TrialId(1);
+        let found = TrialId(number);
         let contradiction = refusal(vec![proposed(0)], proposed(number));
         assert_eq!(contradiction, Contradiction::Numbering { expected, found });
     }
@@ -131,7 +136,9 @@ enum Move {
 }
 
 fn any_record() -> impl Strategy<Value = Record> {
-    let (trial, epoch, small) = (0u32..4, 0u32..4, 0u32..4);
+    let trial = 0u32..4;
+    let epoch = 0u32..4;
+    let small = 0u32..4;
     let manifest = Manifest { partitions: vec![], ..creation(1, 1, 1).manifest };
     let created = Box::new(Creation { manifest, ..creation(1, 1, 1) });
     let unit = (trial.clone(), epoch.clone(), prop::option::of(small.clone())).prop_map(
@@ -161,7 +168,8 @@ fn any_record() -> impl Strategy<Value = Record> {
 /// What would come next for a trial in rotation.
 fn next(study: &Study, id: u32) -> Record {
     let Some(trial) = study.trial(TrialId(id)) else { return proposed(study.trials.len() as u32) };
-    let (epoch, visited) = (trial.epoch.0, trial.visited.len() as u32);
+    let epoch = trial.epoch.0;
+    let visited = trial.visited.len() as u32;
     if trial.undecided {
         return decided(id, epoch, Decision::Continue);
     }

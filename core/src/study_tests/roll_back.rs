@@ -136,13 +136,15 @@ fn a_pbt_donor_that_retrains_an_epoch_donates_only_the_new_state() {
         PolicyKind::Population { size: 2, interval: 1, explore: Explore::Perturb };
     let epoch =
         |state| [committed(train(0, 1, 0), state, 1.0), committed(validation(0, 1), state, 1.0)];
-    let (discarded, retrained) = (Digest::of(b"discarded"), Digest::of(b"retrained"));
+    let discarded = Digest::of(b"discarded");
+    let retrained = Digest::of(b"retrained");
     let mut records = vec![proposed(0), proposed(1)];
     records.extend(epoch(discarded));
     records.push(rolled_back(0, 1, 0));
     assert!(!study(creation.clone(), records.clone()).trials[0].can_donate(Epoch(1)));
     records.extend(epoch(retrained));
-    let (trial, from) = (TrialId(2), Some((TrialId(0), Epoch(1))));
+    let trial = TrialId(2);
+    let from = Some((TrialId(0), Epoch(1)));
     records.push(Record::TrialProposed { trial, config: Config::new(), from });
     assert_eq!(study(creation, records).trials[2].last_state, Some(retrained));
 }

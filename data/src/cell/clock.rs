@@ -64,7 +64,8 @@ pub(super) fn parse(text: &str, start: usize, spans: Spans<'_>) -> Option<Time> 
         None if minute.is_some() || follows_t => hour,
         _ => return None,
     };
-    let (minute, second) = (minute.unwrap_or(0), second.unwrap_or(0));
+    let minute = minute.unwrap_or(0);
+    let second = second.unwrap_or(0);
     // Unix time has no leap seconds.
     let local = 3600 * hour + 60 * minute + second.min(59);
     let seconds = f64::from(local - cursor.offset()?);

@@ -106,7 +106,9 @@ pub(crate) fn format_of(text: &str, order: Order) -> Option<String> {
     );
     spans.sort_by_key(|(span, _)| std::cmp::Reverse(span.start));
     let mut format = text.to_owned();
-    spans.into_iter().for_each(|(span, role)| format.replace_range(span, role));
+    for (span, role) in spans {
+        format.replace_range(span, role);
+    }
     Some(format)
 }
 
@@ -142,9 +144,12 @@ struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     fn of(text: &'a str, spans: Spans<'_>) -> Option<Self> {
-        let (mut parts, mut at, mut count) = (Self { text, ..Self::default() }, 0, 0);
+        let mut parts = Self { text, ..Self::default() };
+        let mut at = 0;
+        let mut count = 0;
         while let Some(first) = text[at..].chars().next() {
-            let (start, rest) = (at, &text[at..]);
+            let start = at;
+            let rest = &text[at..];
             let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
             let word = &rest[..rest.bytes().take_while(u8::is_ascii_alphabetic).count()];
             at += digits.max(word.len()).max(first.len_utf8());
@@ -228,7 +233,9 @@ impl<'a> Parts<'a> {
     }
 
     fn day(&self, roles: &[&str]) -> Option<f64> {
-        let (mut year, mut month, mut day) = (0, 1, 1);
+        let mut year = 0;
+        let mut month = 1;
+        let mut day = 1;
         for (role, Field { value, .. }) in roles.iter().zip(self.fields) {
             match *role {
                 "%Y" => year = value,
@@ -277,9 +284,9 @@ mod tests {
                 "1969-12-31T23:59:59.25Z|1969-12-31 23:59:59,250|12/31/1969 11:59:59.250 PM",
             ),
         ] {
-            spellings
-                .split('|')
-                .for_each(|text| assert_eq!(read(text).as_deref(), Some(iso), "{text}"));
+            for text in spellings.split('|') {
+                assert_eq!(read(text).as_deref(), Some(iso), "{text}");
+            }
         }
     }
 

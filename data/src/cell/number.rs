@@ -42,7 +42,8 @@ pub(super) fn plain(text: &str, decimal: char) -> Option<Number<'_>> {
     let bytes = text.as_bytes();
     let is_negative = *bytes.first()? == b'-';
     let digits = &bytes[usize::from(is_negative)..];
-    let (mut mantissa, mut whole) = (0u64, digits.len());
+    let mut mantissa = 0u64;
+    let mut whole = digits.len();
     for (at, byte) in digits.iter().enumerate() {
         match byte.wrapping_sub(b'0') {
             digit @ 0..=9 => mantissa = mantissa.wrapping_mul(10).wrapping_add(digit.into()),
@@ -85,7 +86,9 @@ fn formatted(text: &str, decimal: char) -> Option<Number<'_>> {
     let start =
         start - usize::from(text[..start].ends_with(['.', ',']) && !text[..start].ends_with("kr."));
     let end = end + usize::from(text[end..].starts_with(['.', decimal]));
-    let (before, digits, after) = (affix(&text[..start])?, &text[start..end], affix(&text[end..])?);
+    let before = affix(&text[..start])?;
+    let digits = &text[start..end];
+    let after = affix(&text[end..])?;
     let sign = match (before.sign, after.sign) {
         (None | Some('+'), None) => 1.0,
         (Some('-'), None) | (Some('('), Some(')')) => -1.0,
@@ -149,8 +152,9 @@ fn unsigned(digits: &str, decimal: char) -> Option<(f64, Mark)> {
     let (whole, fraction, mark) = match mantissa.rfind(['.', ',']) {
         None => (mantissa, "", Mark::None),
         Some(at) => {
-            let (whole, last, fraction) =
-                (&mantissa[..at], char::from(mantissa.as_bytes()[at]), &mantissa[at + 1..]);
+            let whole = &mantissa[..at];
+            let last = char::from(mantissa.as_bytes()[at]);
+            let fraction = &mantissa[at + 1..];
             if whole.contains(last) {
                 (mantissa, "", Mark::Certain(other_mark(last)))
             } else if !exponent.is_empty() || !is_grouped(mantissa, last) {

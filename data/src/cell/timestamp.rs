@@ -58,7 +58,8 @@ impl TimeUnit {
     }
 
     pub(crate) fn time(self, number: f64) -> Option<f64> {
-        let (digits, is_integer) = (number as u32, number.fract() == 0.0);
+        let digits = number as u32;
+        let is_integer = number.fract() == 0.0;
         match self {
             Self::Year => midnight(digits, 1, 1).map(|start| start + number.fract() * 365.0 * DAY),
             // Spreadsheets keep milliseconds.

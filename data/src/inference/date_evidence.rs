@@ -24,10 +24,9 @@ impl DateEvidence {
             (self.sample, self.separator) = (Some(normalised(text).into()), date.separator);
         }
         if date.separator.is_some() && date.separator == self.separator {
-            self.fits
-                .iter_mut()
-                .zip(date.readings)
-                .for_each(|(fits, it)| *fits += u64::from(it.is_some()));
+            for (count, time) in self.fits.iter_mut().zip(date.readings) {
+                *count += u64::from(time.is_some());
+            }
         }
         if !is_resolved {
             self.unresolved += 1;

@@ -101,7 +101,8 @@ mod tests {
 
     #[test]
     fn the_same_amount_in_another_currency_is_found_out() {
-        let (mut copy, mut other) = (Giveaway::default(), Giveaway::default());
+        let mut copy = Giveaway::default();
+        let mut other = Giveaway::default();
         for row in 0..100 {
             let value = f64::from(row * row % 37);
             assert!(copy.add_number(1.1 * value + 3.0, Answer::Value(value)));

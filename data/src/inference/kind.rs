@@ -47,8 +47,10 @@ pub(crate) struct Decided {
 
 /// Infers the kind of each column, and the task.
 pub(crate) fn decide(spec: &DataSpec, look: &Look) -> Result<Decided, DataError> {
-    let (mut mistakes, mut remarks) = (Vec::new(), Vec::new());
-    let (mut kinds, marks) = (Vec::new(), marks_of(spec, &look.roles, &look.columns));
+    let mut mistakes = Vec::new();
+    let mut remarks = Vec::new();
+    let mut kinds = Vec::new();
+    let marks = marks_of(spec, &look.roles, &look.columns);
     let doubts =
         |at: usize| doubts(spec, look.rows.data(), marks, &look.columns[at], &look.parsers[at]);
     for (at, seen) in look.columns.iter().enumerate() {
@@ -114,7 +116,8 @@ fn of_words_among_numbers(kind: &Kind, seen: &Seen) -> Option<String> {
         .find(|it| 2 * it.fitting(seen) > seen.filled())?;
     let expected = Some(expected).filter(|_| *kind == Kind::Category && !seen.holds_codes())?;
     let Mistake { problem, examples, .. } = odd_cells(seen, expected, "")?;
-    let (example, fix) = (examples.first()?, expected.fix(seen));
+    let example = examples.first()?;
+    let fix = expected.fix(seen);
     Some(format!("{problem}, such as {example}, so it is treated as categorical; otherwise {fix}"))
 }
 
@@ -133,7 +136,8 @@ fn is_index(columns: &[Seen], at: usize) -> bool {
 }
 
 fn kind(spec: &DataSpec, look: &Look, at: usize, mistakes: &mut Vec<Mistake>) -> Kind {
-    let (seen, roles) = (&look.columns[at], &look.roles);
+    let seen = &look.columns[at];
+    let roles = &look.roles;
     let unused = |why| Kind::Unused(UnusedReason::Other(why));
     if roles.left_out.contains(&at) {
         return unused("in data.leave_out");

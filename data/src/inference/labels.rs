@@ -90,7 +90,9 @@ mod tests {
     fn labels(cells: &[&str]) -> Labels {
         let mut labels = Labels::default();
         let parser = Parser::new(&Notation::default(), false);
-        cells.iter().for_each(|cell| labels.push(parser.parse(cell).0, cell, &parser));
+        for cell in cells.iter() {
+            labels.push(parser.parse(cell).0, cell, &parser);
+        }
         labels
     }
 

@@ -140,7 +140,9 @@ fn go_through(
             }
         }
         notes.suspects.add(chunk, rows.files_of(side));
-        if let Some(side) = side.filter(|side| notes.files.last().is_none_or(|it| it.1 != *side)) {
+        if let Some(side) =
+            side.filter(|side| notes.files.last().is_none_or(|last| last.1 != *side))
+        {
             notes.files.push((first, side));
         }
         notes.add(first, chunk, parsers, roles);
@@ -162,7 +164,8 @@ impl Notes {
         };
         let mut rows: Vec<u32> = (0..self.rows as u32).collect();
         rows.sort_by(|a, b| {
-            let ((group, time), (other, later)) = (key(a), key(b));
+            let (group, time) = key(a);
+            let (other, later) = key(b);
             group.cmp(&other).then(time.total_cmp(&later))
         });
         rows.chunk_by(|a, b| key(a).0 == key(b).0).map(<[u32]>::to_vec).collect()

@@ -69,7 +69,8 @@ impl Expected {
 /// Reports the cells that do not have the `expected` type, if any. `categorical` is the setting
 /// that would accept every cell.
 pub(crate) fn odd_cells(seen: &Seen, expected: Expected, categorical: &str) -> Option<Mistake> {
-    let (name, what) = (&seen.head.name, if expected.is_date() { "dates" } else { "numbers" });
+    let name = &seen.head.name;
+    let what = if expected.is_date() { "dates" } else { "numbers" };
     let problem = match seen.filled() - expected.fitting(seen) {
         0 => return None,
         odd if odd == seen.filled() => format!("column {name} holds no {what}"),

@@ -85,7 +85,8 @@ impl AllRows {
         pixels: bool,
         mut each: impl FnMut(usize, Option<Side>, &Chunk) -> Result<(), DataError>,
     ) -> Result<usize, DataError> {
-        let (mut first, heads) = (0, self.data().heads());
+        let mut first = 0;
+        let heads = self.data().heads();
         for Part { files, side, marks } in &self.parts {
             let mut rows = files.open(pixels)?;
             let order = match side {

@@ -33,7 +33,8 @@ pub(crate) fn infer(
     roles: &Roles,
     columns: &[Seen],
 ) -> (Notation, Vec<Parser>) {
-    let (mut notation, marks) = (spec.notation(files), marks_of(spec, roles, columns));
+    let mut notation = spec.notation(files);
+    let marks = marks_of(spec, roles, columns);
     notation.decimal = marks.for_file(files, spec.decimal).unwrap_or('.');
     let is_shown = marks != Marks::default()
         && (marks.is_mixed() || notation.decimal == ',' || files.delimiter() != Some(','));
@@ -104,7 +105,9 @@ pub(crate) fn doubts(
     seen: &Seen,
     parser: &Parser,
 ) -> Vec<String> {
-    let (name, decimal, dates) = (&seen.head.name, parser.decimal(), &seen.date_evidence);
+    let name = &seen.head.name;
+    let decimal = parser.decimal();
+    let dates = &seen.date_evidence;
     let mut doubts = Vec::new();
     if let Some(example) = seen
         .first_ambiguous

@@ -104,7 +104,8 @@ fn is_numeric(target: &Seen, labels: Option<usize>) -> bool {
 
 /// Warns of a target that was inferred to be classes but may be a quantity.
 pub(crate) fn doubtful_classes(target: &Seen, look: &Look) -> Option<String> {
-    let (name, classes) = (&target.head.name, look.notes.labels.len()?);
+    let name = &target.head.name;
+    let classes = look.notes.labels.len()?;
     if 2 * Expected::Numbers.fitting(target) <= target.filled() {
         return None;
     }
@@ -116,7 +117,8 @@ pub(crate) fn doubtful_classes(target: &Seen, look: &Look) -> Option<String> {
         return (classes > DOUBTFUL_CLASSES)
             .then(|| format!("{taken}; for a count or a score, set {regression}"));
     };
-    let (example, fix) = (examples.first()?, Expected::Numbers.fix(target));
+    let example = examples.first()?;
+    let fix = Expected::Numbers.fix(target);
     Some(format!(
         "{problem}, such as {example}, so the task is classification; for {regression}, {fix}"
     ))
@@ -140,7 +142,8 @@ fn too_many_labels(target: &Seen, labels: Option<usize>) -> Mistake {
 
 /// Infers the task of a numeric target: integers may be classes or a quantity.
 fn task_of_numbers(target: &Seen, labels: Option<usize>) -> TaskSeen {
-    let (low, high) = (target.low, target.high);
+    let low = target.low;
+    let high = target.high;
     let classes = |why: String| TaskSeen { task: TaskKind::Classification, why };
     let values = |why: String| TaskSeen { task: TaskKind::Regression, why };
     match labels {

@@ -186,7 +186,9 @@ fn write_row(
 /// Reads a written file back to compute its digest and size.
 pub(crate) fn described(mut file: File, path: &Path, rows: usize) -> io::Result<PartFile> {
     file.seek(SeekFrom::Start(0))?;
-    let (mut hasher, mut piece, mut bytes) = (blake3::Hasher::new(), vec![0; 1 << 16], 0);
+    let mut hasher = blake3::Hasher::new();
+    let mut piece = vec![0; 1 << 16];
+    let mut bytes = 0;
     loop {
         let read = file.read(&mut piece)?;
         if read == 0 {

@@ -58,23 +58,30 @@ pub(super) fn assign(
     let blocks = folds as usize + usize::from(by_time);
     let is_grouped = !notes.groups.is_empty() && !spec.is_series();
     // Each unit lists rows that must stay together, as indices into `rows`.
-    let (mut units, mut of_group) = (Vec::<Vec<usize>>::new(), HashMap::new());
+    let mut units = Vec::<Vec<usize>>::new();
+    let mut of_group = HashMap::new();
     for (at, row) in rows.iter().enumerate() {
-        let key = match () {
-            () if is_grouped => notes.groups[*row],
-            () if by_time => notes.times[*row].to_bits(),
-            () => *row as u64,
+        let key = if is_grouped {
+            notes.groups[*row]
+        } else if by_time {
+            notes.times[*row].to_bits()
+        } else {
+            *row as u64
         };
         let unit = *of_group.entry(key).or_insert(units.len());
         units.resize(units.len().max(unit + 1), Vec::new());
         units[unit].push(at);
     }
     if units.len() < blocks {
-        let what = [(is_grouped, "groups"), (by_time, "distinct times"), (true, "rows")];
-        let what = what.into_iter().find_map(|(is_it, what)| is_it.then_some(what));
+        let what = if is_grouped {
+            "groups"
+        } else if by_time {
+            "distinct times"
+        } else {
+            "rows"
+        };
         let problem = format!(
-            "{folds} folds need {blocks} {}, and there are {}; expected fewer folds",
-            what.unwrap_or_default(),
+            "{folds} folds need {blocks} {what}, and there are {}; expected fewer folds",
             units.len()
         );
         return Err(DataError::Key { key: "folds", problem });
@@ -84,7 +91,9 @@ pub(super) fn assign(
         true => units.sort_by_key(|unit| unit.last().copied()),
         false => units.sort_by_key(|unit| (Reverse(unit.len()), class(unit))),
     }
-    let (mut assigned, mut sizes, mut block) = (vec![0; rows.len()], vec![0; blocks], 0);
+    let mut assigned = vec![0; rows.len()];
+    let mut sizes = vec![0; blocks];
+    let mut block = 0;
     let mut done = 0;
     for (at, unit) in units.iter().enumerate() {
         block = match by_time {
@@ -94,7 +103,9 @@ pub(super) fn assign(
                 .max((at + blocks).saturating_sub(units.len())),
             false => (0..blocks).min_by_key(|block| sizes[*block]).unwrap_or(0),
         };
-        unit.iter().for_each(|at| assigned[*at] = block as u32);
+        for at in unit.iter() {
+            assigned[*at] = block as u32;
+        }
         (sizes[block], done) = (sizes[block] + unit.len(), done + unit.len());
     }
     Ok(assigned)

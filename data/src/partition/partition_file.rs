@@ -85,7 +85,9 @@ impl Layout {
 
     /// The file's header, and the offset of each tensor.
     fn head(&self) -> (Vec<u8>, Vec<(&'static str, u64)>) {
-        let (mut infos, mut starts, mut end) = (Vec::new(), Vec::new(), 0);
+        let mut infos = Vec::new();
+        let mut starts = Vec::new();
+        let mut end = 0;
         for (name, dtype, shape) in self.tensors() {
             let bytes = dtype.bitsize() / 8 * shape.iter().product::<usize>();
             let info = TensorInfo { dtype, shape, data_offsets: (end, end + bytes) };
@@ -99,7 +101,9 @@ impl Layout {
         let mut head = (json.len() as u64).to_le_bytes().to_vec();
         head.extend(json);
         let begin = head.len() as u64;
-        starts.iter_mut().for_each(|(_, start)| *start += begin);
+        for (_, start) in starts.iter_mut() {
+            *start += begin;
+        }
         (head, starts)
     }
 }
@@ -210,10 +214,20 @@ impl Partition {
             writer.numbers(&self.numbers)?;
             writer.categories(&self.categories)?;
             writer.pixels(&self.pixels)?;
-            self.starts.iter().try_for_each(|start| writer.window(*start, self.steps))?;
+            for start in &self.starts {
+                writer.window(*start, self.steps)?;
+            }
             match &self.target {
-                Target::Classes(all) => all.iter().try_for_each(|class| writer.class(*class))?,
-                Target::Values(all) => all.iter().try_for_each(|value| writer.value(*value))?,
+                Target::Classes(classes) => {
+                    for class in classes {
+                        writer.class(*class)?;
+                    }
+                }
+                Target::Values(values) => {
+                    for value in values {
+                        writer.value(*value)?;
+                    }
+                }
             }
             writer.finish()
         };

@@ -34,8 +34,11 @@ pub(crate) fn read(
 ) -> Result<(Partition, Places), PartitionError> {
     let (metadata, begin) = head(source, length)?;
     let mut partition = Partition::of_numbers(0, Vec::new(), Target::Values(Vec::new()));
-    let (mut places, mut counts, mut width) = (Places::default(), [0; 3], Width::default());
-    let (mut windows, mut target) = (Vec::new(), None);
+    let mut places = Places::default();
+    let mut counts = [0; 3];
+    let mut width = Width::default();
+    let mut windows = Vec::new();
+    let mut target = None;
     for name in metadata.offset_keys() {
         let Some(info) = metadata.info(&name) else { continue };
         let at = begin + info.data_offsets.0 as u64;

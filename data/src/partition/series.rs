@@ -112,7 +112,8 @@ impl Partition {
     /// Adds all steps, and a window ending at each row that has enough preceding rows in its
     /// series. Windows are in file order. Returns the last row of each.
     pub(crate) fn push_windows(&mut self, steps: &Encoded, series: &[Vec<u32>]) -> Vec<u32> {
-        let (mut windows, mut length) = (Vec::new(), 0);
+        let mut windows = Vec::new();
+        let mut length = 0;
         for row in series.iter().flat_map(|rows| rows.iter().enumerate()) {
             let (before, row) = row;
             self.push_step(steps, *row as usize, self.width);

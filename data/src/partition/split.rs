@@ -91,7 +91,9 @@ impl Split {
         let mut split = self.clone();
         split.validation = split.sizes.pop().unwrap_or(0);
         let last = split.parts.iter_mut().filter(|part| **part as usize == split.sizes.len());
-        last.for_each(|part| *part = VALIDATION);
+        for part in last {
+            *part = VALIDATION;
+        }
         split
     }
 
@@ -169,7 +171,9 @@ impl Sides {
             sides[*first..].fill(Some(*side));
         }
         let mut is_example = vec![true; notes.rows];
-        notes.lacking.iter().for_each(|row| is_example[*row as usize] = false);
+        for row in notes.lacking.iter() {
+            is_example[*row as usize] = false;
+        }
         if spec.is_series() {
             let before = (spec.window.max(1) - 1 + spec.horizon) as usize;
             for row in notes.series().iter().flat_map(|rows| rows.iter().take(before)) {
@@ -236,7 +240,8 @@ impl Sides {
         for (row, group) in groups.iter().enumerate() {
             *sizes.entry(*group).or_default() += usize::from(self.is_open(row));
         }
-        let (mut taken, mut chosen) = (0, HashMap::new());
+        let mut taken = 0;
+        let mut chosen = HashMap::new();
         for group in order.iter().map(|row| groups[*row as usize]) {
             let size = sizes[&group];
             chosen.entry(group).or_insert_with(|| {
@@ -283,7 +288,8 @@ impl Sides {
             sizes[part] += 1;
         }
         let held_back = |side| parts.iter().filter(|part| **part == side).count();
-        let (validation, test) = (held_back(VALIDATION), held_back(TEST));
+        let validation = held_back(VALIDATION);
+        let test = held_back(TEST);
         Split { parts, sizes, validation, test }
     }
 }

@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 fn notes(labels: &[&str]) -> Notes {
     let mut notes = Notes { rows: labels.len(), ..Notes::default() };
     let parser = crate::cell::Parser::new(&Notation::default(), false);
-    labels.iter().for_each(|label| notes.labels.push(parser.parse(label).0, label, &parser));
+    for label in labels.iter() {
+        notes.labels.push(parser.parse(label).0, label, &parser);
+    }
     notes
 }
 

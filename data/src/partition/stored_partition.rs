@@ -142,7 +142,8 @@ impl StoredPartition {
         take: &mut dyn FnMut(&[T]),
     ) -> Result<(), RowsLost> {
         let step = width * SIZE;
-        let (mut stretch, mut values) = (Stretch::default(), Vec::new());
+        let mut stretch = Stretch::default();
+        let mut values = Vec::new();
         for example in examples {
             let from = begin + (self.without_rows.start(*example) * step) as u64;
             let bytes = stretch.of(self, from, self.without_rows.steps * step)?;
@@ -180,7 +181,8 @@ impl Stretch {
     /// `length` bytes of the file, starting at offset `from`.
     fn of(&mut self, file: &StoredPartition, from: u64, length: usize) -> Result<&[u8], RowsLost> {
         let from = from as usize;
-        let (first, end) = (from / PIECE_BYTES, (from + length).div_ceil(PIECE_BYTES));
+        let first = from / PIECE_BYTES;
+        let end = (from + length).div_ceil(PIECE_BYTES);
         if first < self.first || end > self.first + self.count {
             // Invalidate first, in case the read fails.
             self.count = 0;
@@ -236,7 +238,8 @@ mod tests {
 
     /// Windows of three steps with numbers, categories and pixels, spanning several blocks.
     fn partition() -> Partition {
-        let (rows, steps) = (900, 3);
+        let rows = 900;
+        let steps = 3;
         let length = rows + steps - 1;
         Partition {
             width: Width { numbers: 11, categories: 2, pixels: 5 },
@@ -257,7 +260,9 @@ mod tests {
     }
 
     fn shown(rows: &dyn PartitionRows, examples: &[usize]) -> (Vec<f32>, Vec<i32>, Vec<u8>) {
-        let (mut numbers, mut categories, mut pixels) = (Vec::new(), Vec::new(), Vec::new());
+        let mut numbers = Vec::new();
+        let mut categories = Vec::new();
+        let mut pixels = Vec::new();
         rows.numbers(examples, &mut |some| numbers.extend_from_slice(some)).unwrap();
         rows.categories(examples, &mut |some| categories.extend_from_slice(some)).unwrap();
         rows.pixels(examples, &mut |some| pixels.extend_from_slice(some)).unwrap();

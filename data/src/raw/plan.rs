@@ -93,10 +93,12 @@ impl RawPlan {
         };
         let find_one =
             |key, column: &Option<ColumnRef>| column.as_ref().map(|it| find(key, it)).transpose();
-        let (targets, left_out) =
-            (find_all("target", &raw.targets)?, find_all("leave_out", &spec.leave_out)?);
-        let (weight, split) = (find_one("weight", &raw.weight)?, find_one("split", &spec.split)?);
-        let (time, group) = (find_one("time", &spec.time)?, find_one("group", &spec.group)?);
+        let targets = find_all("target", &raw.targets)?;
+        let left_out = find_all("leave_out", &spec.leave_out)?;
+        let weight = find_one("weight", &raw.weight)?;
+        let split = find_one("split", &spec.split)?;
+        let time = find_one("time", &spec.time)?;
+        let group = find_one("group", &spec.group)?;
         for (name, kind) in &spec.kinds {
             if find("kinds", &ColumnRef::Name(name.clone()))? != *name
                 || *kind != KindName::Category
@@ -126,9 +128,12 @@ impl RawPlan {
             }
         }
 
-        let (mut seen, mut bytes) = (vec![Candidates::default(); kept.len()], 0);
+        let mut seen = vec![Candidates::default(); kept.len()];
+        let mut bytes = 0;
         let count = rows.each(|_, _, _, cells| {
-            seen.iter_mut().zip(cells).for_each(|(seen, cell)| seen.add(cell));
+            for (seen, cell) in seen.iter_mut().zip(cells) {
+                seen.add(cell);
+            }
             bytes += cells.iter().map(|cell| cell.text().len() + 1).sum::<usize>();
             Ok(())
         })?;
@@ -185,9 +190,9 @@ impl RawPlan {
             }
             if let Some(at) = group {
                 let hash = blake3::hash(cells[at].text().as_bytes());
-                notes
-                    .groups
-                    .push(u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("it has 32")));
+                notes.groups.push(u64::from_le_bytes(
+                    *hash.as_bytes().first_chunk().expect("a hash has 32 bytes"),
+                ));
             }
             Ok(())
         })?;
@@ -267,7 +272,8 @@ impl RawPlan {
                 false if self.schema.targets.contains(&column.name) => "a target",
                 false => "the sample weight",
             };
-            let (name, missing) = (column.name.clone(), *missing);
+            let name = column.name.clone();
+            let missing = *missing;
             ColumnSummary { name, holds: holds.to_owned(), missing, becomes: becomes.to_owned() }
         };
         self.schema.columns.iter().zip(&self.missing).map(summary).collect()
@@ -341,7 +347,8 @@ impl Labels {
             }
             value => value.filter(|it| !it.is_null()).map(Value::to_string),
         };
-        let (has_target, next) = (label.is_some(), self.codes.len());
+        let has_target = label.is_some();
+        let next = self.codes.len();
         let label = label.filter(|_| next <= LABELS_MAX);
         self.rows.push(label.map_or(NO_LABEL, |it| *self.codes.entry(it).or_insert(next as u32)));
         has_target
@@ -387,7 +394,9 @@ impl Labels {
             )),
             true => {
                 let mut classes = vec![0; count];
-                (0..).zip(&labels).for_each(|(class, it)| classes[it.2 as usize] = class);
+                for (class, it) in (0..).zip(&labels) {
+                    classes[it.2 as usize] = class;
+                }
                 let rows = self
                     .rows
                     .iter()

@@ -94,7 +94,9 @@ impl Table {
 
     /// The names of all columns, in the order in which they first appear.
     pub(super) fn columns(&mut self) -> Result<Vec<String>, DataError> {
-        let (mut all, mut seen, is_json) = (Vec::new(), BTreeSet::new(), self.is_json());
+        let mut all = Vec::new();
+        let mut seen = BTreeSet::new();
+        let is_json = self.is_json();
         self.rows(&mut |_, names, _| {
             all.extend(names.iter().filter(|name| seen.insert((*name).clone())).cloned());
             Ok(is_json)
@@ -176,7 +178,8 @@ fn one(example: String) -> Examples {
 }
 
 fn delimited(file: &DataFile, dialect: Dialect, each: &mut Each<'_>) -> Result<(), DataError> {
-    let (mut records, mut record) = (Records::open(file, dialect.syntax)?, Record::default());
+    let mut records = Records::open(file, dialect.syntax)?;
+    let mut record = Record::default();
     for _ in 0..=dialect.title_rows {
         if !records.read(&mut record)? {
             return Ok(());

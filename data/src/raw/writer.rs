@@ -30,7 +30,8 @@ pub(super) fn row(
     let mut values = vec![std::borrow::Cow::Borrowed(target)];
     for (cell, column) in cells.iter().zip(&schema.columns) {
         values.push(typed(cell, column.kind).ok_or_else(|| {
-            let (name, found) = (&column.name, shortened(&cell.text()).to_string());
+            let name = &column.name;
+            let found = shortened(&cell.text()).to_string();
             let kind = format!("{:?}", column.kind).to_lowercase();
             DataError::Key {
                 key: "path",

@@ -23,7 +23,8 @@ pub(crate) fn of<'a>(
     });
     let mut heads: Vec<ColumnHead> = named.collect();
     if heads.len() > COLUMNS_MAX {
-        let (path, columns) = (path.to_owned(), heads.len());
+        let path = path.to_owned();
+        let columns = heads.len();
         return Err(DataError::TooManyColumns { path, columns, limit: COLUMNS_MAX });
     }
     let numbers = heads.iter().filter(|head| head.name.parse::<f64>().is_ok()).count();
@@ -37,7 +38,9 @@ pub(crate) fn of<'a>(
             continue;
         };
         if !is_header {
-            let (path, name, first) = (path.to_owned(), head.name.clone(), *first);
+            let path = path.to_owned();
+            let name = head.name.clone();
+            let first = *first;
             return Err(DataError::TwoColumns { path, name, first, second });
         }
         let mut other = String::new();
@@ -65,7 +68,8 @@ pub(crate) struct Index<'a> {
 
 impl<'a> Index<'a> {
     pub(crate) fn new<'w>(heads: &'a [ColumnHead], wanted: impl Iterator<Item = &'w str>) -> Self {
-        let (wanted, mut loose) = (wanted.collect::<HashSet<_>>(), HashMap::new());
+        let wanted = wanted.collect::<HashSet<_>>();
+        let mut loose = HashMap::new();
         for (at, head) in heads.iter().enumerate().filter(|(_, head)| !wanted.contains(&*head.name))
         {
             loose.entry(folded(&head.name)).and_modify(|at| *at = None).or_insert(Some(at));

@@ -35,7 +35,8 @@ impl<T> Arranged<T> {
             }
             _ => 0,
         };
-        let (tested, held) = (count(&spec.test), count(&spec.test) + count(&spec.validation));
+        let tested = count(&spec.test);
+        let held = count(&spec.test) + count(&spec.validation);
         if held >= all {
             let problem = format!(
                 "holding out {held} of {all} shards leaves none to train on; set data.validation to \
@@ -58,7 +59,9 @@ impl<T> Arranged<T> {
             return Err(DataError::Key { key: "partitions", problem });
         }
         let mut partitions: Vec<Vec<T>> = (0..count).map(|_| Vec::new()).collect();
-        training.into_iter().enumerate().for_each(|(at, it)| partitions[at * count / all].push(it));
+        for (at, it) in training.into_iter().enumerate() {
+            partitions[at * count / all].push(it);
+        }
         Ok(Self { partitions, validation, test })
     }
 

@@ -92,8 +92,8 @@ impl Walk {
     /// Follows `parts` of the pattern from `path`, which is `name` below the fixed prefix.
     fn visit(&mut self, path: &Path, name: &str, parts: &[&str]) -> Result<(), String> {
         let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-        let (real, parent) =
-            (path.canonicalize(), path.parent().and_then(|it| it.canonicalize().ok()));
+        let real = path.canonicalize();
+        let parent = path.parent().and_then(|it| it.canonicalize().ok());
         if let Some(roots) = &self.roots {
             let is_inside = |path: &PathBuf| roots.iter().any(|root| path.starts_with(root));
             let leads_in =
@@ -120,7 +120,8 @@ impl Walk {
             if !metadata.is_file() {
                 return Err(failed(&"is not a file; `**/*` matches the files in subfolders"));
             }
-            let (name, bytes) = (name.to_owned(), metadata.len());
+            let name = name.to_owned();
+            let bytes = metadata.len();
             return self
                 .found
                 .add(self.alternative, Shard { name, bytes, location: Location::File(real) });
@@ -136,12 +137,13 @@ impl Walk {
         }
         let is_deep = *part == "**";
         let wanted = if is_deep { rest.first().copied().unwrap_or("*") } else { part };
-        let (wanted, rest) =
-            (compiled(wanted)?, if is_deep { rest.get(1..).unwrap_or_default() } else { rest });
+        let wanted = compiled(wanted)?;
+        let rest = if is_deep { rest.get(1..).unwrap_or_default() } else { rest };
         for entry in real.read_dir().map_err(|error| failed(&error))? {
             let child = entry.map_err(|error| failed(&error))?.file_name();
             let child = child.to_str().ok_or_else(|| failed(&format!("{child:?} is not UTF-8")))?;
-            let (inner, is_folder) = (path.join(child), real.join(child).is_dir());
+            let inner = path.join(child);
+            let is_folder = real.join(child).is_dir();
             if is_bookkeeping(child) {
                 continue;
             }
@@ -178,7 +180,8 @@ fn list_objects(path: &str, prefix: Option<&str>) -> Result<Listing, String> {
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
     let fixed = key.find(['*', '?', '[', '{']).unwrap_or(key.len());
     let (folder, rest) = split(key);
-    let (mut exact, mut globs) = (BTreeMap::new(), Vec::new());
+    let mut exact = BTreeMap::new();
+    let mut globs = Vec::new();
     for (at, alternative) in (0..).zip(alternatives(rest)?) {
         match has_wildcard(&alternative) {
             true => globs.push((at, compiled(&alternative)?)),

@@ -26,7 +26,8 @@ fn choices(inside: &str) -> Option<Vec<String>> {
         return Some(inside.split(',').map(str::to_owned).collect());
     }
     let (first, last) = inside.split_once("..")?;
-    let (from, to): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+    let from: u64 = first.parse().ok()?;
+    let to: u64 = last.parse().ok()?;
     let width = if first.starts_with('0') { first.len() } else { 0 };
     let numbers = (from.min(to)..=from.max(to)).take(SHARDS_MAX + 1);
     Some(numbers.map(|number| format!("{number:0width$}")).collect())
@@ -34,7 +35,8 @@ fn choices(inside: &str) -> Option<Vec<String>> {
 
 /// Brace expansion: the patterns without braces that `pattern` stands for.
 pub(super) fn alternatives(pattern: &str) -> Result<Vec<String>, String> {
-    let (mut all, mut rest) = (vec![String::new()], pattern);
+    let mut all = vec![String::new()];
+    let mut rest = pattern;
     while let Some((before, (inside, after))) =
         rest.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?)))
     {

@@ -60,10 +60,8 @@ pub(crate) fn to_utf8(
     let stated = stated.map(|it| named(it).ok_or_else(|| unknown(it))).transpose()?;
     let start = bytes.fill_buf().map_err(failed)?;
     // UTF-16 has a zero byte in every line break.
-    let (marked, stated) = (
-        by_first_bytes(start),
-        stated.filter(|it| ![UTF_16LE, UTF_16BE].contains(it) || start.contains(&0)),
-    );
+    let marked = by_first_bytes(start);
+    let stated = stated.filter(|it| ![UTF_16LE, UTF_16BE].contains(it) || start.contains(&0));
     let mut encoding = marked.or(stated.filter(|it| !it.is_ascii_compatible())).unwrap_or(UTF_8);
     let invalid = |line, encoding: &'static Encoding| DataError::Encoding {
         path: name.to_string(),
@@ -125,8 +123,9 @@ fn transcode(
     encoding: &'static Encoding,
     out: &mut impl Write,
 ) -> io::Result<Option<u64>> {
-    let (mut decoder, mut piece, mut line) =
-        (encoding.new_decoder_with_bom_removal(), vec![0; PIECE_BYTES], 1);
+    let mut decoder = encoding.new_decoder_with_bom_removal();
+    let mut piece = vec![0; PIECE_BYTES];
+    let mut line = 1;
     loop {
         let input = bytes.fill_buf()?;
         let is_last = input.is_empty();
@@ -145,7 +144,10 @@ fn transcode(
 
 /// The first non-ASCII lines; `None` for binary data, and for UTF-8 mixed with something else.
 fn sample(mut bytes: impl BufRead) -> io::Result<Option<Vec<u8>>> {
-    let (mut sample, mut line, mut lines, mut valid) = (Vec::new(), Vec::new(), 0, 0);
+    let mut sample = Vec::new();
+    let mut line = Vec::new();
+    let mut lines = 0;
+    let mut valid = 0;
     while sample.len() < SAMPLE_BYTES
         && bytes.by_ref().take(SAMPLE_BYTES as u64).read_until(b'\n', &mut line)? > 0
     {

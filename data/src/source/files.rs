@@ -256,9 +256,9 @@ impl Files {
     pub(crate) fn is_copy_of(&self, others: &Files) -> bool {
         let digest = |files: &Files| {
             let mut hasher = blake3::Hasher::new();
-            let mut add =
-                |file: &DataFile| hasher.update_reader(File::open(file.content_path())?).map(drop);
-            files.files.iter().try_for_each(&mut add).ok()?;
+            for file in files.files.iter() {
+                hasher.update_reader(File::open(file.content_path()).ok()?).ok()?;
+            }
             Some(hasher.finalize())
         };
         // Folders of images are not read for this.
@@ -327,7 +327,8 @@ impl Files {
                  range; scale them to 8 bits as the training images are"
             )
         });
-        let (size, survey) = (spec.size, Survey { spec, warnings: warnings.collect() });
+        let size = spec.size;
+        let survey = Survey { spec, warnings: warnings.collect() };
         if own != size && matches!(self.reading, Reading::Numpy | Reading::Idx) {
             let path = self.name().to_owned();
             let difference = format!("has images of {own}, not of {size} as in");

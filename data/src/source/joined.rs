@@ -29,7 +29,8 @@ impl Joined {
     }
 
     fn open_next(&mut self) -> Result<bool, DataError> {
-        let (first, next) = (&self.files.all()[0], self.files.all().get(self.opened));
+        let first = &self.files.all()[0];
+        let next = self.files.all().get(self.opened);
         let Some(next) = next else { return Ok(false) };
         self.open = self.files.open_one(self.opened, self.pixels)?;
         self.order = order(&self.heads, self.open.heads(), &first.name, &next.name)?;

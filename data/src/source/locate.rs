@@ -68,8 +68,14 @@ fn in_folder(folder: &Path, name: &str) -> Result<Vec<DataFile>, DataError> {
 /// Rejects a folder or pattern within a Delta, Hudi or Iceberg table. A single file may be read by
 /// name.
 pub(crate) fn refuse_versioned_tables(path: &Path, files: &[DataFile]) -> Result<(), DataError> {
+    if path.is_file() {
+        return Ok(());
+    }
     let folders: BTreeSet<&Path> = files.iter().filter_map(|file| file.path.parent()).collect();
-    folders.into_iter().filter(|_| !path.is_file()).try_for_each(refuse_versioned)
+    for folder in folders {
+        refuse_versioned(folder)?;
+    }
+    Ok(())
 }
 
 /// Rejects a table whose log says which of its files count, and any partition of one.

@@ -32,7 +32,8 @@ pub(crate) fn of(path: &Path, legacy: bool) -> Vec<(String, String)> {
 
 /// Adds to `rows` the columns that only the folders of `path` define.
 pub(crate) fn with_those_of(path: &Path, rows: Box<dyn Rows>, legacy: bool) -> Box<dyn Rows> {
-    let (mut heads, mut values) = (rows.heads().to_vec(), Vec::new());
+    let mut heads = rows.heads().to_vec();
+    let mut values = Vec::new();
     for (name, value) in of(path, legacy) {
         if heads.iter().all(|head| head.name != name) {
             heads.push(ColumnHead { name, form: Form::Text });
@@ -59,7 +60,9 @@ impl Rows for PathColumns {
         let Some(mut chunk) = self.rows.next()? else { return Ok(None) };
         for value in &self.values {
             let mut texts = Texts::default();
-            (0..chunk.places.len()).for_each(|_| texts.push(value));
+            for _ in 0..chunk.places.len() {
+                texts.push(value);
+            }
             chunk.columns.push(Cells::Texts(texts));
         }
         Ok(Some(chunk))

@@ -101,7 +101,8 @@ impl Cached {
                 "the download cache is on a file system without locks: {error}"
             ))
         })?;
-        let (mut tries, mut furthest) = (0, length(&self.partial));
+        let mut tries = 0;
+        let mut furthest = length(&self.partial);
         loop {
             let response = match self.request(address) {
                 Ok(response) => response,

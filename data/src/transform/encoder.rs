@@ -94,10 +94,12 @@ impl<'a> Encoder<'a> {
             categories: vec![0; rows * self.width.categories],
             pixels: Vec::new(),
         };
-        let (mut number, mut category) = (0, 0);
+        let mut number = 0;
+        let mut category = 0;
         for found in &self.columns {
             let cells = &chunk.columns[found.at];
-            let (becomes, parser) = (&found.column.becomes, &found.parser);
+            let becomes = &found.column.becomes;
+            let parser = &found.parser;
             let mut reader = parser.reader();
             match becomes {
                 Becomes::Number { .. } | Becomes::Date { .. } => {

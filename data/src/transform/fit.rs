@@ -79,7 +79,9 @@ pub(crate) fn fit(
     })?;
     // If every column leaks, keep them rather than have no features.
     if !columns.iter().any(Fitting::is_useful) {
-        columns.iter_mut().for_each(|column| column.giveaway = None);
+        for column in columns.iter_mut() {
+            column.giveaway = None;
+        }
     }
     let training: usize = split.sizes.iter().sum();
     let rare = spec.rare.unwrap_or((training / 100).clamp(2, RARE) as u32);
@@ -122,7 +124,9 @@ fn check_numeric_dates(chunk: &Chunk, column: &Fitting, parser: &Parser) -> Resu
         if let (Cell::Number(number), _) = parser.cell(&chunk.columns[column.at], row)
             && unit.time(number).is_none()
         {
-            let (place, name, unit) = (chunk.places.name(row), &column.name, unit.name());
+            let place = chunk.places.name(row);
+            let name = &column.name;
+            let unit = unit.name();
             let problem = format!(
                 "{place}: {name} = {number}, expected a date as {unit}; correct it, or add it to data.missing"
             );
@@ -202,7 +206,9 @@ impl Fitting {
                     continue;
                 };
                 fit.add(number);
-                cycles.iter_mut().for_each(|cycles| cycles.add(number));
+                for cycles in cycles.iter_mut() {
+                    cycles.add(number);
+                }
                 suspect(giveaway, |giveaway| giveaway.add_number(number, *answer));
             }
         };

@@ -105,16 +105,15 @@ fn logarithm(number: f64) -> f64 {
 fn rank(number: f64, knots: &[f64]) -> f32 {
     let last = knots.len() - 1;
     // Ties get the middle rank.
-    let (low, high) = (
-        knots.partition_point(|knot| *knot < number),
-        knots.partition_point(|knot| *knot <= number),
-    );
+    let low = knots.partition_point(|knot| *knot < number);
+    let high = knots.partition_point(|knot| *knot <= number);
     let place = match (low, high) {
         (low, high) if low < high => (low + high - 1) as f64 / 2.0,
         (0, _) => 0.0,
         (low, _) if low > last => last as f64,
         (low, _) => {
-            let (below, above) = (knots[low - 1], knots[low]);
+            let below = knots[low - 1];
+            let above = knots[low];
             // Halves, since the distance of two finite numbers may be infinite.
             (low - 1) as f64 + (number / 2.0 - below / 2.0) / (above / 2.0 - below / 2.0)
         }
@@ -225,7 +224,8 @@ impl ScaleFit {
 
     /// The fitted scale.
     pub(crate) fn finish(mut self) -> Scale {
-        let (mean, deviation) = (self.moments.mean(), self.moments.deviation());
+        let mean = self.moments.mean();
+        let deviation = self.moments.deviation();
         match self.kind {
             ScalingKind::None => Scale::None,
             // There are no rows, or the column is constant.
@@ -254,7 +254,9 @@ mod tests {
     fn fitted(kind: ScalingKind, values: &[f64]) -> Scale {
         let largest = values.iter().fold(0.0, |largest: f64, value| largest.max(value.abs()));
         let mut fit = ScaleFit::new(kind, largest, [0; 32]);
-        values.iter().for_each(|value| fit.add(*value));
+        for value in values.iter() {
+            fit.add(*value);
+        }
         fit.finish()
     }
 

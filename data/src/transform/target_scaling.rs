@@ -50,7 +50,9 @@ mod tests {
 
     fn scaling(targets: &[f64]) -> TargetScaling {
         let mut moments = Moments::new(targets.iter().copied().fold(0.0, f64::max));
-        targets.iter().for_each(|target| moments.add(*target));
+        for target in targets.iter() {
+            moments.add(*target);
+        }
         TargetScaling::of(&moments)
     }
 

@@ -148,7 +148,8 @@ impl<'a> Decimals<'a> {
 
     /// Warns of a mark that the file itself does not confirm.
     pub(super) fn warning(&self, Found { at, column, parser, .. }: &Found<'_>) -> Option<String> {
-        let (seen, mark) = (&self.columns[*at], parser.decimal());
+        let seen = &self.columns[*at];
+        let mark = parser.decimal();
         let example = seen.first_ambiguous.as_ref().filter(|_| {
             self.stated.decimal.is_none() && matches!(column.becomes, Becomes::Number { .. })
         })?;

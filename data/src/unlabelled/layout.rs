@@ -31,7 +31,8 @@ impl Layout {
     ) -> Result<Self, DataError> {
         let mut warnings = Vec::new();
         let files = find_files(source, transform, parser, &mut warnings)?;
-        let (heads, columns) = (files.heads(), &transform.columns);
+        let heads = files.heads();
+        let columns = &transform.columns;
         let index = Index::new(heads, columns.iter().map(|it| &*it.name));
         // A row with the other key would be read differently if it stood alone.
         let twin = |it: &Column| Some((it.name.clone(), index.twin(&it.name)?));
@@ -53,7 +54,8 @@ impl Layout {
             && ["column_0", "Unnamed: 0", "index"].contains(&&*heads[0].name);
         warnings
             .extend(has_index.then(|| format!("excluded: the index column of {}", files.name())));
-        let (offset, width) = (usize::from(has_index), heads.len() - usize::from(has_index));
+        let offset = usize::from(has_index);
+        let width = heads.len() - usize::from(has_index);
         // In a forecast, the target's history is among the columns.
         let with_target = columns.len() + usize::from(transform.horizon == 0);
         let is_image = |at: usize| matches!(heads[at].form, Form::Image(_));
@@ -181,7 +183,8 @@ fn find_files(
     let Some(chunk) = headless.open(false)?.next()? else { return Ok(files) };
     let row: Vec<String> =
         (0..chunk.columns.len()).map(|at| text_of(&chunk, at, 0, Form::Text)).collect();
-    let (cells, place) = (row.strip_prefix(&[String::new()]).unwrap_or(&row), chunk.places.name(0));
+    let cells = row.strip_prefix(&[String::new()]).unwrap_or(&row);
+    let place = chunk.places.name(0);
     let in_row: HashSet<&String> = cells.iter().collect();
     if transform.columns.iter().filter(|it| it.is_used()).all(|it| in_row.contains(&it.name)) {
         return find(Some(true));

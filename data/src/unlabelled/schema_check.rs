@@ -108,7 +108,8 @@ impl<'a> SchemaCheck<'a> {
     }
 
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        let (column, seen) = (self.found.column, self.seen);
+        let column = self.found.column;
+        let seen = self.seen;
         let is_number = matches!(column.becomes, Becomes::Number { .. });
         let outliers =
             self.outlier.as_ref().filter(|_| self.outliers > 1 && 2 * self.outliers > self.filled);

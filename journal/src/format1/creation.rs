@@ -81,7 +81,8 @@ impl Creation {
         spec.seed = self.seed;
         spec.order = self.order.into();
         spec.objective = Objective { metric: self.metric, direction: self.direction.into() };
-        let (trials, wall_clock_seconds) = (self.trials, self.wall_clock_seconds);
+        let trials = self.trials;
+        let wall_clock_seconds = self.wall_clock_seconds;
         spec.budget = Budget { trials, wall_clock_seconds, ..spec.budget };
         spec.search.sampler = self.sampler.into();
         spec.search.concurrency = self.concurrency;
@@ -103,7 +104,8 @@ impl Creation {
             code: None,
             shards: None,
         };
-        let (document, fingerprint) = (format!("{document:#}"), self.fingerprint);
+        let document = format!("{document:#}");
+        let fingerprint = self.fingerprint;
         Ok(record::Creation { spec, manifest, document, fingerprint, stated: None })
     }
 }
@@ -128,7 +130,8 @@ pub(super) fn document(mut study: Json) -> Json {
 
 /// The problem and the fitted transform, in the JSON of format 2.
 fn facts(old: &Json, target: &Json) -> Result<String> {
-    let (problem, scaling) = (&old["problem"], &old["scaling"]);
+    let problem = &old["problem"];
+    let scaling = &old["scaling"];
     let features = problem["features"].as_array().ok_or("no features")?;
     // Positions matter only for files without a header, whose columns are named after them.
     let position = |name: &str| name.strip_prefix("column_")?.parse().ok();

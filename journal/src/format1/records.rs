@@ -144,7 +144,8 @@ impl Entry {
                 New::EpochDecided { trial, epoch, decision: decision.into() }
             }
             Record::UnitFailed(unit, fence, slot, failure) => {
-                let (unit, failure) = (unit.into(), failure.into());
+                let unit = unit.into();
+                let failure = failure.into();
                 New::UnitFailed {
                     unit,
                     fence,

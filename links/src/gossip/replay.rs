@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn senders_do_not_share_counters() {
-        let (mut replays, now) = (Replays::default(), Instant::now());
+        let mut replays = Replays::default();
+        let now = Instant::now();
         assert!(replays.admit(now, &opened(1, 5)).is_ok());
         assert!(replays.admit(now, &opened(2, 5)).is_ok());
         assert_eq!(replays.admit(now, &opened(1, 5)), Err(Refusal::Repeated));
@@ -157,7 +158,8 @@ mod tests {
 
     #[test]
     fn the_sender_not_heard_for_longest_gives_way() {
-        let (mut replays, start) = (Replays::default(), Instant::now());
+        let mut replays = Replays::default();
+        let start = Instant::now();
         for sender in 0..SESSIONS_MAX as u32 + 10 {
             let now = start + Duration::from_millis(u64::from(sender));
             assert!(replays.admit(now, &opened(sender, 1)).is_ok());

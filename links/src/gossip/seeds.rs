@@ -30,7 +30,8 @@ pub(crate) struct Seeds {
 impl Seeds {
     /// Starts resolving `seeds` on the caller's runtime.
     pub(crate) fn look_up(seeds: &[String]) -> Seeds {
-        let (found, news) = (Found::default(), Arc::<Notify>::default());
+        let found = Found::default();
+        let news = Arc::<Notify>::default();
         let mut lookups = JoinSet::new();
         for seed in seeds {
             match seed.parse() {

@@ -121,7 +121,8 @@ impl Socket for Sealed {
             let Some((from_addr, decoding, num_bytes_received)) = &mut self.arriving else {
                 continue;
             };
-            let (from_addr, num_bytes_received) = (*from_addr, *num_bytes_received);
+            let from_addr = *from_addr;
+            let num_bytes_received = *num_bytes_received;
             let decoded = self.codec.decode(decoding).await;
             self.arriving = None;
             match decoded {

@@ -214,7 +214,7 @@ impl View {
 /// The cluster that a node belongs to, if it is established.
 fn cluster_of(values: &BTreeMap<String, String>) -> Option<&String> {
     let exists = values.get(FOUNDED_KEY).is_some_and(|founded| founded == FOUNDED);
-    values.get(CLUSTER_KEY).filter(|_| exists)
+    if exists { values.get(CLUSTER_KEY) } else { None }
 }
 
 impl Life {
@@ -263,7 +263,8 @@ impl Life {
         if self.leaving {
             return self.leave(now, changes);
         }
-        let (name, boot) = (self.member.name.clone(), self.member.boot);
+        let name = self.member.name.clone();
+        let boot = self.member.boot;
         match (self.state, live) {
             (State::Left { .. }, true) => {
                 self.state = State::Alive;

@@ -152,7 +152,8 @@ fn after_a_standstill_nobody_is_suspected_for_two_seconds() {
     let mut scene = Scene::new();
     scene.at(0, &[alive("a", 5), alive("b", 5)]);
     scene.at(10, &[dead("a", 5), alive("b", 5)]);
-    let (woken, both) = (scene.start + MILLIS(60_000), [dead("a", 5), dead("b", 5)]);
+    let woken = scene.start + MILLIS(60_000);
+    let both = [dead("a", 5), dead("b", 5)];
     scene.view.distrust(woken);
     assert_eq!(scene.at(60_000, &both), []);
     assert_eq!(scene.at(61_999, &both), []);

@@ -176,7 +176,8 @@ impl Worker {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut contacts = interval(CONTACT);
         contacts.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (found, ended) = (self.seeds.news(), self.chitchat.termination_watcher());
+        let found = self.seeds.news();
+        let ended = self.chitchat.termination_watcher();
         tokio::pin!(ended);
         loop {
             tokio::select! {
@@ -207,7 +208,8 @@ impl Worker {
             Command::Set(key, value) => self.set(&key, value).await,
             Command::Subscribe(changes) => {
                 for (member, liveness) in self.view.members() {
-                    let (name, boot) = (member.name.clone(), member.boot);
+                    let name = member.name.clone();
+                    let boot = member.boot;
                     if liveness != Liveness::Left {
                         let _ = changes.send(Change::Joined(member));
                     }

@@ -72,7 +72,8 @@ mod tests {
     #[tokio::test]
     async fn the_oldest_that_is_not_over_gives_way() {
         let handshakes = Handshakes::new(2);
-        let (first, mut second) = (handshakes.begin(), handshakes.begin());
+        let first = handshakes.begin();
+        let mut second = handshakes.begin();
         handshakes.end(&first);
         let _third = handshakes.begin();
         let mut fourth = handshakes.begin();

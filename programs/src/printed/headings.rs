@@ -33,7 +33,9 @@ impl Headings {
                 || !text.ends_with('.') && split_of(text.trim_end_matches(':')).is_some();
             self.split = words(text).find_map(split_of).filter(|_| is_heading);
         }
-        line.pairs.iter_mut().for_each(|pair| pair.split = pair.split.or(self.split));
+        for pair in line.pairs.iter_mut() {
+            pair.split = pair.split.or(self.split);
+        }
         std::mem::replace(&mut self.announces_echo, text.ends_with("est iteration is:"))
     }
 }

@@ -85,7 +85,10 @@ impl<'a> Line<'a> {
                 && fraction(text).is_some_and(|(done, total, _)| done < total);
         let mut line =
             Self { text, pairs: Vec::new(), epoch: None, is_batch: false, position: None, is_bar };
-        let (mut rest, mut split, mut stated_split, mut has_step) = (text, None, None, false);
+        let mut rest = text;
+        let mut split = None;
+        let mut stated_split = None;
+        let mut has_step = false;
         while let Some(start) = rest.find(is_name_part) {
             let (key, after) = rest[start..]
                 .split_at(rest[start..].find(|it| !is_name_part(it)).unwrap_or(rest.len() - start));
@@ -126,7 +129,9 @@ impl<'a> Line<'a> {
                 split = Some(key);
             }
         }
-        line.pairs.iter_mut().for_each(|pair| pair.split = pair.split.or(stated_split));
+        for pair in line.pairs.iter_mut() {
+            pair.split = pair.split.or(stated_split);
+        }
         // `[2,  4000] loss: 1.2`
         let counters = text.strip_prefix('[').and_then(|it| it.split_once(']')?.0.split_once(','));
         if let Some((epoch, _)) = counters.filter(|(_, batch)| batch.trim().parse::<u32>().is_ok())

@@ -30,8 +30,10 @@ impl Pattern {
             Some(name) => groups.name(name)?,
             None => groups.iter().skip(1).flatten().next()?,
         };
-        let (all, text) = (groups.get(0)?, group.as_str().trim());
-        let (front, back) = (&line[..group.start()], &line[group.end()..]);
+        let all = groups.get(0)?;
+        let text = group.as_str().trim();
+        let front = &line[..group.start()];
+        let back = &line[group.end()..];
         let continues = number::float(&line[group.start()..])
             .is_some_and(|(_, rest)| rest.len() < back.trim_start_matches('.').len())
             || group.end() == all.end()

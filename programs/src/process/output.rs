@@ -35,7 +35,8 @@ pub(crate) struct Output {
 
 impl Output {
     pub(super) fn new() -> io::Result<(Self, [PipeWriter; 2])> {
-        let ((out, out_writer), (err, err_writer)) = (io::pipe()?, io::pipe()?);
+        let (out, out_writer) = io::pipe()?;
+        let (err, err_writer) = io::pipe()?;
         ioctl_fionbio(&out, true).and_then(|()| ioctl_fionbio(&err, true))?;
         let streams = [out, err].map(|pipe| Stream {
             pipe: Some(pipe),
@@ -84,7 +85,9 @@ impl Output {
             has_read |= stream.pending.len() > before;
             if is_closed || is_last {
                 stream.pipe = None;
-                stream.pending.extend((!stream.pending.is_empty()).then_some(b'\n'));
+                if !stream.pending.is_empty() {
+                    stream.pending.push(b'\n');
+                }
             }
             self.split(index);
         }
@@ -146,7 +149,8 @@ impl Output {
             // The folder of an unpacked project differs from node to node.
             let unpacked =
                 path.split_once(crate::project::PREFIX).and_then(|(_, it)| it.split_once('/'));
-            let (path, number) = (unpacked.map_or(path, |(_, it)| it), rest.split(',').next()?);
+            let path = unpacked.map_or(path, |(_, it)| it);
+            let number = rest.split(',').next()?;
             (!is_library).then(|| format!(" ({path}, line {number})"))
         });
         Some(format!("{last}{}", frame.unwrap_or_default()))

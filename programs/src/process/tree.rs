@@ -38,7 +38,8 @@ fn stat(id: u32) -> Option<Stat> {
     // The name in parentheses may contain anything.
     let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
     let number = |at: usize| fields.get(at)?.parse::<u64>().ok();
-    let (parent, group) = (number(1)? as u32, number(2)? as u32);
+    let parent = number(1)? as u32;
+    let group = number(2)? as u32;
     let is_alive = fields[0] != "Z" || number(17)? > 1;
     is_alive.then_some(Stat {
         id,

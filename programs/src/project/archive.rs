@@ -61,7 +61,8 @@ impl Selection {
     ) -> Result<(), String> {
         for entry in fs::read_dir(folder).map_err(at(folder))? {
             let entry = entry.map_err(at(folder))?;
-            let (path, name) = (entry.path(), format!("{prefix}{}", entry.file_name().display()));
+            let path = entry.path();
+            let name = format!("{prefix}{}", entry.file_name().display());
             let by_default = inherited
                 .or_else(|| default_reason(&path, elsewhere))
                 .filter(|_| !rules.includes(&name));
@@ -74,7 +75,9 @@ impl Selection {
             } else if path.is_dir() && name.matches('/').count() < DEPTH_MAX {
                 let selected = self.files.len();
                 self.walk(&path, &format!("{name}/"), rules, elsewhere, by_default)?;
-                self.empty_folders.extend((self.files.len() == selected).then_some(name));
+                if self.files.len() == selected {
+                    self.empty_folders.insert(name);
+                }
                 continue;
             } else if path.is_file() && path.to_str().is_some() && fs::File::open(&path).is_ok() {
                 self.files.insert(name, path.metadata().map_err(at(&path))?.len());
@@ -100,13 +103,14 @@ impl Selection {
         {
             *groups.entry(group).or_default() += bytes;
         }
-        let (mut groups, mut total): (Vec<_>, u64) = (groups.into_iter().collect(), 0);
+        let mut groups: Vec<_> = groups.into_iter().collect();
+        let mut total: u64 = 0;
         groups.sort_by_key(|(_, bytes)| *bytes);
         for (name, bytes) in groups {
             total += bytes;
-            self.skipped.extend(
-                (total > DEFAULT_BYTES_MAX).then_some((name, "data beyond 250 MB in total")),
-            );
+            if total > DEFAULT_BYTES_MAX {
+                self.skipped.insert(name, "data beyond 250 MB in total");
+            }
         }
         self.files
             .retain(|name, _| group(name).is_none_or(|group| !self.skipped.contains_key(&group)));
@@ -131,7 +135,8 @@ impl Selection {
         }
         let mut archive = tar::Builder::new(Vec::new());
         for name in self.files.keys() {
-            let (path, mut header) = (folder.join(name), tar::Header::new_gnu());
+            let path = folder.join(name);
+            let mut header = tar::Header::new_gnu();
             let bytes = fs::read(&path).map_err(at(&path))?;
             header.set_size(bytes.len() as u64);
             header.set_mode(plain_mode(path.metadata().map_err(at(&path))?.permissions().mode()));
@@ -172,7 +177,8 @@ fn default_reason(path: &Path, elsewhere: &BTreeSet<PathBuf>) -> Option<&'static
 pub fn digests(archive: &[u8]) -> io::Result<BTreeMap<String, Digest>> {
     let mut files = BTreeMap::new();
     for entry in tar::Archive::new(archive).entries()? {
-        let (mut entry, mut bytes) = (entry?, Vec::new());
+        let mut entry = entry?;
+        let mut bytes = Vec::new();
         if entry.header().entry_type().is_file() {
             entry.read_to_end(&mut bytes)?;
             files.insert(entry.path()?.to_string_lossy().into_owned(), Digest::of(&bytes));
@@ -185,7 +191,8 @@ pub fn digests(archive: &[u8]) -> io::Result<BTreeMap<String, Digest>> {
 /// folders with relative paths are accepted.
 pub fn unpack(archive: &[u8], target: &Path) -> io::Result<()> {
     for entry in tar::Archive::new(archive).entries()? {
-        let (mut entry, mut bytes) = (entry?, Vec::new());
+        let mut entry = entry?;
+        let mut bytes = Vec::new();
         let name = entry.path()?.to_string_lossy().into_owned();
         if entry.header().entry_type().is_dir() && is_inside(&name) {
             fs::create_dir_all(target.join(name))?;

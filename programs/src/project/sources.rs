@@ -26,17 +26,19 @@ impl Sources {
         let mut search = Search::default();
         let python_path = env::var_os("PYTHONPATH").unwrap_or_default();
         search.roots.insert(folder.clone());
-        env::split_paths(&python_path)
-            .chain(["src".into()])
-            .for_each(|it| search.add_root(&folder.join(it)));
-        texts.iter().for_each(|text| search.scan_shell(text));
+        for it in env::split_paths(&python_path).chain(["src".into()]) {
+            search.add_root(&folder.join(it));
+        }
+        for text in texts.iter() {
+            search.scan_shell(text);
+        }
         if !rules.include.is_empty() {
             let all = super::archive::Selection::of(&folder, rules, &[])
                 .map(|it| it.files)
                 .unwrap_or_default();
-            all.keys()
-                .filter(|it| rules.includes(it))
-                .for_each(|it| search.add_file(&folder.join(it)));
+            for it in all.keys().filter(|it| rules.includes(it)) {
+                search.add_file(&folder.join(it));
+            }
         }
         search.close();
         let entry = |path: &PathBuf| {
@@ -122,14 +124,18 @@ fn strings(line: &str) -> impl Iterator<Item = &str> {
 
 impl Search {
     fn close(&mut self) {
-        let (mut old_roots, mut old_mentions) = (BTreeSet::new(), BTreeSet::new());
+        let mut old_roots = BTreeSet::new();
+        let mut old_mentions = BTreeSet::new();
         while old_roots != self.roots || old_mentions != self.mentions {
-            let (roots, mentions) = (self.roots.clone(), self.mentions.clone());
+            let roots = self.roots.clone();
+            let mentions = self.mentions.clone();
             for root in &roots {
                 let new = mentions
                     .iter()
                     .filter(|it| !old_roots.contains(root) || !old_mentions.contains(*it));
-                new.for_each(|mention| self.resolve(root, mention));
+                for mention in new {
+                    self.resolve(root, mention);
+                }
             }
             (old_roots, old_mentions) = (roots, mentions);
         }
@@ -274,7 +280,9 @@ impl Search {
 
     fn scan_python(&mut self, text: &str, folder: &Path) {
         if text.contains("sys.path") {
-            folder.ancestors().skip(1).take(2).for_each(|parent| self.add_root(parent));
+            for parent in folder.ancestors().skip(1).take(2) {
+                self.add_root(parent);
+            }
         }
         let text = text.replace("\\\n", " ");
         let mut lines = text.lines().map(|line| line.split(" #").next().unwrap_or_default().trim());
@@ -287,7 +295,9 @@ impl Search {
             {
                 line += more;
             }
-            line.split([';', ':']).for_each(|statement| self.scan_import(statement.trim(), folder));
+            for statement in line.split([';', ':']) {
+                self.scan_import(statement.trim(), folder);
+            }
             let has = |signs: &[&str]| signs.iter().any(|sign| line.contains(sign));
             if line.starts_with('#')
                 || has(&["\"w", "'w", "write", "dump", "save("]) && !has(&["sys.path"])
@@ -298,7 +308,9 @@ impl Search {
             if is_dynamic && strings(&line).next().is_none() && !has(&["import "]) {
                 let siblings =
                     fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path());
-                siblings.filter(|it| extension(it) == "py").for_each(|it| self.add_file(&it));
+                for it in siblings.filter(|it| extension(it) == "py") {
+                    self.add_file(&it);
+                }
             }
             for token in strings(&line).flat_map(tokens).map(str::to_owned) {
                 self.mentions.insert(match () {

@@ -24,10 +24,12 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn at_end_of(text: &str) -> Self {
-        let (mut context, mut document) = (Self::default(), None);
+        let mut context = Self::default();
+        let mut document = None;
         let mut letters = text.char_indices();
         while let Some((at, letter)) = letters.next() {
-            let (before, after) = (&text[..at], &text[at + letter.len_utf8()..]);
+            let before = &text[..at];
+            let after = &text[at + letter.len_utf8()..];
             let opened = match (context.innermost(), letter) {
                 (Some(Quote::Document { delimiter, .. }), '\n')
                     if before.lines().next_back().map(str::trim) == Some(delimiter) =>

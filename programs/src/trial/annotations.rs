@@ -105,8 +105,8 @@ impl Annotator {
         let mut warnings = Vec::new();
         for (name, value) in attributes {
             let others = self.attribute_bytes.iter().filter(|it| *it.0 != name).map(|it| it.1);
-            let (mut text, room) =
-                (value.to_string(), ATTRIBUTE_BYTES_MAX.saturating_sub(others.sum()));
+            let mut text = value.to_string();
+            let room = ATTRIBUTE_BYTES_MAX.saturating_sub(others.sum());
             if name.len() + text.len() > room {
                 warnings.push(format!(
                     "attribute {name:?} is not kept: a trial has 64 KiB for them; save larger values in \

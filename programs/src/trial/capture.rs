@@ -124,7 +124,8 @@ impl TrialProcess {
         gap: Duration,
     ) -> Result<(), Error> {
         self.process.signal(Signal::CONT);
-        let (at_print, mut changed) = (saves.clone(), Instant::now());
+        let at_print = saves.clone();
+        let mut changed = Instant::now();
         while self.process.status.is_none()
             && !self.reports.has_next()
             && job.hosting.stall.is_none_or(|stall| changed.elapsed() < stall)

@@ -28,7 +28,8 @@ impl Quartiles {
         let at = |share: f64| {
             let place = share * (values.len().max(1) - 1) as f64;
             let near = |place: f64| values.get(place as usize).copied().unwrap_or(f64::NAN);
-            let (below, above) = (near(place.floor()), near(place.ceil()));
+            let below = near(place.floor());
+            let above = near(place.ceil());
             if below == above { below } else { below + (above - below) * place.fract() }
         };
         let mean = values.iter().sum::<f64>() / values.len() as f64;
@@ -93,7 +94,8 @@ impl Studies {
 pub(super) fn proposal_millis(kind: SamplerKind, trials: u32) -> f64 {
     let float = || Domain::Float { low: 0.0, high: 1.0, scale: Scale::Linear, points: None };
     let space: Space = (0..PARAMETERS).map(|at| (format!("x{at}"), float())).collect();
-    let (mut history, models) = (History::new(), Models::default());
+    let mut history = History::new();
+    let models = Models::default();
     for trial in 0..trials {
         let nothing = History::new();
         let ask = Ask {
@@ -126,7 +128,8 @@ pub(super) fn proposal_millis(kind: SamplerKind, trials: u32) -> f64 {
 
 /// Maps `work` over `jobs` on all cores, preserving their order.
 fn in_parallel<J: Sync, R: Send>(jobs: &[J], work: impl Fn(&J) -> R + Sync) -> Vec<R> {
-    let (next, cores) = (AtomicUsize::new(0), std::thread::available_parallelism());
+    let next = AtomicUsize::new(0);
+    let cores = std::thread::available_parallelism();
     let worker = || {
         let take = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|at| *at < jobs.len());
         std::iter::from_fn(take).map(|at| (at, work(&jobs[at]))).collect::<Vec<_>>()

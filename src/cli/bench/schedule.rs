@@ -90,7 +90,8 @@ pub(super) fn schedule(args: &ScheduleArgs) -> Outcome {
 }
 
 fn measure(case: Case, hop_millis: u64, units_max: u64) -> Measured {
-    let (began, mut times) = (Instant::now(), Times::default());
+    let began = Instant::now();
+    let mut times = Times::default();
     let mut world = World::new(&case).with_copy_millis(hop_millis);
     while world.units() < units_max
         && let Some(event) = world.next_event()
@@ -137,7 +138,8 @@ impl Measured {
 impl std::fmt::Display for Measured {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let micros = |time: Duration| time.as_secs_f64() * 1e6;
-        let (count, quantile) = (self.times.count, |part| micros(self.times.quantile(part)));
+        let count = self.times.count;
+        let quantile = |part| micros(self.times.quantile(part));
         writeln!(f, "decisions    {:>12}  {:>10.0} a second", count, self.a_second(count))?;
         writeln!(
             f,
@@ -202,7 +204,9 @@ mod tests {
     #[test]
     fn quantiles_are_within_a_sixteenth() {
         let mut times = Times::default();
-        (1..=10_000).for_each(|micros| times.add(Duration::from_micros(micros)));
+        for micros in 1..=10_000 {
+            times.add(Duration::from_micros(micros));
+        }
         for (part, micros) in [(0.5, 5_000.0), (0.99, 9_900.0), (1.0, 10_000.0)] {
             let found = times.quantile(part).as_secs_f64() * 1e6;
             assert!((found / micros - 1.0).abs() <= 1.0 / 16.0, "{part}: {found}");
@@ -211,7 +215,10 @@ mod tests {
 
     #[test]
     fn a_small_cluster_is_measured_to_the_end_of_its_study() {
-        let (nodes, slots, trials, under_way) = (4, 2, 20, None);
+        let nodes = 4;
+        let slots = 2;
+        let trials = 20;
+        let under_way = None;
         let case = Case { nodes, slots, trials, under_way, partitions: 3, replicas: 2 };
         let measured = measure(case, 10, u64::MAX);
         assert_eq!(measured.units, 20 * 4);

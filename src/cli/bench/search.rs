@@ -154,7 +154,8 @@ impl SearchArgs {
     }
 
     fn measure_samplers(&self, problems: &[Problem], report: &mut Report) {
-        let (trials, seeds) = (self.trials as usize, u64::from(self.seeds));
+        let trials = self.trials as usize;
+        let seeds = u64::from(self.seeds);
         report.say(&format!("regret after {trials} trials, {seeds} seeds"));
         report.say(&format!(
             "{:28}  {:7}  {:>8}  {:>20}  a suggestion",
@@ -178,7 +179,8 @@ impl SearchArgs {
         if curves.is_empty() {
             return;
         }
-        let (Self { slots, epochs, seeds, lag, .. }, tasks) = (self, curves.len());
+        let Self { slots, epochs, seeds, lag, .. } = self;
+        let tasks = curves.len();
         report.say(&format!(
             "normalised regret after {epochs} epochs on {slots} slots, {tasks} tasks, {seeds} seeds"
         ));
@@ -191,7 +193,9 @@ impl SearchArgs {
             for (by, sampler) in self.samplers(&["sobol"]) {
                 let arrives = matches!(policy, PolicyKind::Asha { .. });
                 let inputs = if arrives { Inputs::Arrived } else { Inputs::Named { lag: *lag } };
-                let (slots, epochs, seed) = (*slots, u64::from(*epochs), 0);
+                let slots = *slots;
+                let epochs = u64::from(*epochs);
+                let seed = 0;
                 let unevenness = self.unevenness;
                 let case = Case { sampler, policy, inputs, slots, epochs, unevenness, seed };
                 let came = Studies::run(case, curves, u64::from(*seeds));

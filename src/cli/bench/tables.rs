@@ -96,13 +96,18 @@ impl Kind {
 
     /// The row-major index of the configuration with this key, or `None` if the key is invalid.
     fn place(&self, key: &str) -> Option<usize> {
-        let digits = key.bytes().map(|digit| digit.wrapping_sub(b'0'));
-        let mut places = digits.zip(self.sizes);
-        let whole = key.len() == self.sizes.len();
-        let place = places.try_fold(0, |place, (digit, size)| {
-            (digit < *size).then(|| place * usize::from(*size) + usize::from(digit))
-        });
-        place.filter(|_| whole)
+        if key.len() != self.sizes.len() {
+            return None;
+        }
+        let mut index = 0;
+        for (byte, size) in key.bytes().zip(self.sizes) {
+            let digit = byte.wrapping_sub(b'0');
+            if digit >= *size {
+                return None;
+            }
+            index = index * usize::from(*size) + usize::from(digit);
+        }
+        Some(index)
     }
 }
 

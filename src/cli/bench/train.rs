@@ -140,7 +140,8 @@ impl Case {
         // Warm-up: each slot's first pass selects kernels and moves the data to the device.
         let first = |slot| pass(slot, None);
         let states = each_slot(slots, first)?;
-        let (began, processor) = (Instant::now(), processor_time());
+        let began = Instant::now();
+        let processor = processor_time();
         let passes = each_slot(slots, |slot| {
             let mut state = states[slot as usize].clone();
             let mut passes = 0u64;

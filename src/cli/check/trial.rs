@@ -24,8 +24,8 @@ const TAIL_LINES: usize = 30;
 pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Error> {
     let scratch = Scratch::new(&std::env::temp_dir())?;
     let prepared = understood.prepare(scratch.path())?;
-    let (creation, blobs) =
-        (&prepared.creation, Arc::new(BlobStore::open(&scratch.join("blobs"))?));
+    let creation = &prepared.creation;
+    let blobs = Arc::new(BlobStore::open(&scratch.join("blobs"))?);
     prepared.store(&blobs)?;
     let mut execution =
         local_execution(creation, &prepared.file, &facts_of(creation)?, blobs, registry)?;
@@ -42,10 +42,14 @@ pub(super) fn run(understood: Understood, registry: &Registry) -> Result<(), Err
         let log = std::fs::read(scratch.join("trial-0.txt")).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         let tail = log.lines().skip(log.lines().count().saturating_sub(TAIL_LINES));
-        tail.for_each(|line| show(&format!("  | {line}\n")));
+        for line in tail {
+            show(&format!("  | {line}\n"));
+        }
         return Err(Error::CheckFailed(format!("{TRIAL} failed: {failure}")));
     }
-    study.warnings.keys().for_each(|warning| report(&format!("warning: {warning}")));
+    for warning in study.warnings.keys() {
+        report(&format!("warning: {warning}"));
+    }
     if creation.spec.workload().keeps_slots() && creation.spec.budget.epochs == 1 {
         show("budget.epochs is 1, so the last value counts\n");
     }
@@ -70,12 +74,15 @@ fn record(study: &mut Study, record: Record) {
 
 fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
     let epochs = study.creation.spec.budget.epochs;
-    let (slot, fence) = (SlotId { node: THIS_NODE, index: 0 }, Fence { term: Term(0), attempt: 0 });
+    let slot = SlotId { node: THIS_NODE, index: 0 };
+    let fence = Fence { term: Term(0), attempt: 0 };
     loop {
         let trial = &study.trials[0];
         let step = study.open_steps(trial)[0];
-        let (unit, input) = (Unit { trial: TRIAL, epoch: trial.epoch, step }, trial.last_state);
-        let (attempt, config) = (Try { slot, unit, fence, input }, trial.config.clone());
+        let unit = Unit { trial: TRIAL, epoch: trial.epoch, step };
+        let input = trial.last_state;
+        let attempt = Try { slot, unit, fence, input };
+        let config = trial.config.clone();
         let history = study.history(trial);
         let start = Start {
             attempt,
@@ -90,7 +97,11 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
             return Err(failure.clone());
         }
         // Only saves space: the whole folder is removed at the end.
-        let _ = input.filter(|it| *it != output.state).map(|it| bench.blobs.remove(&it));
+        if let Some(previous) = input
+            && previous != output.state
+        {
+            let _ = bench.blobs.remove(&previous);
+        }
         record(
             study,
             Record::UnitCommitted(Commit {
@@ -103,7 +114,9 @@ fn train(study: &mut Study, bench: &Workbench) -> Result<(), Failure> {
             }),
         );
         let trial = &study.trials[0];
-        if let Some(result) = trial.results.last().filter(|_| trial.undecided) {
+        if let Some(result) = trial.results.last()
+            && trial.undecided
+        {
             show(&format!("  {}: {}\n", unit.epoch, assignments(result.metrics.iter())));
         }
         if trial.exit.as_ref().is_some_and(|it| it.early || trial.undecided)

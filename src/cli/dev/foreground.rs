@@ -206,7 +206,8 @@ pub(super) fn status(dir: &Path, json: bool) -> Outcome {
     let mut lines = Vec::new();
     let mut rows = vec![["node", "pid", "log"].map(str::to_owned).to_vec()];
     for node in &nodes {
-        let (pid, log) = (node.running()?, node.log().display().to_string());
+        let pid = node.running()?;
+        let log = node.log().display().to_string();
         lines.push(json!({"name": node.name(), "pid": pid, "log": log}));
         let pid = pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string());
         rows.push(vec![node.name().to_owned(), pid, log]);

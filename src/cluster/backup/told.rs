@@ -27,7 +27,8 @@ impl Told {
     /// The bytes are not valid records.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
         self.rest.extend_from_slice(bytes);
-        let (mut records, mut at) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut at = 0;
         while let Some((length, rest)) = self.rest[at..].split_first_chunk() {
             let length = u32::from_le_bytes(*length) as usize;
             if length > RECORD_BYTES_MAX {
@@ -38,7 +39,9 @@ impl Told {
             at += 4 + length;
         }
         self.rest.drain(..at);
-        records.iter().try_for_each(|record| self.add(record))?;
+        for record in &records {
+            self.add(record)?;
+        }
         Ok(records)
     }
 

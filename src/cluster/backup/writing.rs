@@ -47,7 +47,8 @@ pub(crate) async fn back_up(
     let wallaby = env!("CARGO_PKG_VERSION").to_owned();
     file.add_json(ABOUT, &About { format: FORMAT, wallaby, at, checkpoints })?;
 
-    let (mut told, mut pieces) = (Told::default(), Pieces::default());
+    let mut told = Told::default();
+    let mut pieces = Pieces::default();
     let taken = client.all_records(|bytes| {
         told.take(bytes)?;
         pieces.add(bytes, &mut file)
@@ -61,7 +62,8 @@ pub(crate) async fn back_up(
     let scratch =
         Scratch::new(path.parent().filter(|it| *it != Path::new("")).unwrap_or(".".as_ref()))?;
     let store = Arc::new(BlobStore::open(&scratch.join("blobs"))?);
-    let (mut blobs, mut missing) = (0, 0);
+    let mut blobs = 0;
+    let mut missing = 0;
     for digest in wanted(&told, checkpoints) {
         if client.bring(digest, &store).await? {
             let (blob, length) = store.open_read(&digest)?;

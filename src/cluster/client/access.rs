@@ -153,7 +153,8 @@ async fn ask(
     length: u64,
 ) -> Result<Answer, LinkError> {
     let headers = [("Authorization", format!("Bearer {token}"))];
-    let (method, whole) = (method.to_string(), format!("{address}{path}"));
+    let method = method.to_string();
+    let whole = format!("{address}{path}");
     let asking = move || wallaby_http::ask(&method, &whole, &headers, body, length);
     let answer = tokio::task::spawn_blocking(asking).await;
     let address = address.to_owned();

@@ -25,7 +25,8 @@ impl Client {
     ) -> Result<(), Error> {
         // Waits for a leader, and moves a responsive node to the front.
         self.studies().await?;
-        let (addresses, mut tried) = (self.addresses().clone(), Vec::new());
+        let addresses = self.addresses().clone();
+        let mut tried = Vec::new();
         for address in addresses {
             match self.read(&address, &operations::export_journal().path).await {
                 Ok(body) => return pour(&address, body, take).await,
@@ -50,7 +51,8 @@ impl Client {
         store: &Arc<BlobStore>,
     ) -> Result<bool, Error> {
         let path = operations::get_blob(digest).query("anywhere", 1).path;
-        let (addresses, mut tried) = (self.addresses().clone(), Vec::new());
+        let addresses = self.addresses().clone();
+        let mut tried = Vec::new();
         for address in addresses {
             let body = match self.read(&address, &path).await {
                 Ok(body) => body,

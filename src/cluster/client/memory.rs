@@ -41,8 +41,10 @@ impl Memory {
         match cluster.as_deref() {
             Some(expected) if expected == found => Ok(()),
             Some(expected) if told(AFTER_HEADER) != Some(expected) => {
-                let (address, found) = (address.to_owned(), found.to_owned());
-                let (expected, file) = (expected.to_owned(), self.file.clone());
+                let address = address.to_owned();
+                let found = found.to_owned();
+                let expected = expected.to_owned();
+                let file = self.file.clone();
                 Err(ClusterError::OtherCluster { address, found, expected, file })
             }
             _ => {

@@ -165,7 +165,9 @@ impl Client {
     /// corrupt.
     pub(crate) async fn blob(&self, digest: Digest) -> Result<Vec<u8>, ClusterError> {
         let addresses = self.addresses().clone();
-        let (mut damaged, mut away, mut tried) = (BTreeSet::new(), None, Vec::new());
+        let mut damaged = BTreeSet::new();
+        let mut away = None;
+        let mut tried = Vec::new();
         for address in addresses {
             match self.blob_by(&address, digest, &mut damaged).await {
                 Ok(Some(bytes)) => return Ok(bytes),
@@ -173,7 +175,8 @@ impl Client {
                     return Err(ClusterError::NoBlob { digest: digest.to_string() });
                 }
                 Ok(None) => {
-                    let (digest, nodes) = (digest.to_string(), damaged.into_iter().collect());
+                    let digest = digest.to_string();
+                    let nodes = damaged.into_iter().collect();
                     return Err(ClusterError::BlobDamaged { digest, nodes });
                 }
                 Err(LinkError::Refused {

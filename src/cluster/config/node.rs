@@ -122,7 +122,8 @@ impl NodeConfig {
         let slots = section.get("slots");
         let device = section.get("device");
         let numbered = section.get("data").is_some_and(|data| is_numbered(&data));
-        let (metrics, memory) = (section.get("metrics"), section.get("memory"));
+        let metrics = section.get("metrics");
+        let memory = section.get("memory");
         let web = section.get("web").and_then(|field| address::of(&field, &mut report));
         let web_keys = ["web_certificate", "web_key"].map(|key| section.get(key).is_some());
         let web_keys = web_keys.contains(&true).then(|| {
@@ -146,7 +147,8 @@ impl NodeConfig {
         });
         // Port 0 is assigned by the system, so it cannot be advertised.
         let web_advertise = web_advertise.filter(|address| !address.ends_with(":0"));
-        let (python, user) = (section.get("python"), section.get("user"));
+        let python = section.get("python");
+        let user = section.get("user");
         let config = Self {
             cluster,
             voters: voters.unwrap_or(VOTERS),

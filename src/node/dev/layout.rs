@@ -72,7 +72,8 @@ impl DevFolder {
         let folder = Self::open(path)?;
         let found = folder.nodes()?.len();
         if asked && found != plan.nodes as usize {
-            let (path, nodes) = (path.display(), plan.nodes);
+            let path = path.display();
+            let nodes = plan.nodes;
             return Err(Error::Usage(format!(
                 "{path} holds a cluster of {found} nodes, expected one of {nodes} (--nodes): \
                  choose another --dir"
@@ -83,7 +84,8 @@ impl DevFolder {
 
     fn create(path: &Path, plan: Plan) -> Result<Self, Error> {
         if plan.voters() > plan.nodes {
-            let (voters, nodes) = (plan.voters(), plan.nodes);
+            let voters = plan.voters();
+            let nodes = plan.nodes;
             return Err(Error::Usage(format!(
                 "--voters {voters}: expected at most the number of nodes, {nodes}"
             )));
@@ -133,7 +135,8 @@ impl DevFolder {
             Some(at) => Ok(nodes.swap_remove(at)),
             None => {
                 let known: Vec<&str> = nodes.iter().map(NodeProcess::name).collect();
-                let (path, known) = (self.0.display(), known.join(", "));
+                let path = self.0.display();
+                let known = known.join(", ");
                 Err(Error::Usage(format!("{path} has no node {name:?}, expected one of {known}")))
             }
         }
@@ -157,7 +160,8 @@ fn cluster_section(secret_file: &str, addresses: &[SocketAddr], plan: Plan) -> S
 
 /// All nodes share the memory of this machine.
 fn node_section(name: &str, address: SocketAddr, plan: Plan) -> String {
-    let (slots, memory) = (plan.slots, (granted() / u64::from(plan.nodes)).max(MEMORY_MIN));
+    let slots = plan.slots;
+    let memory = (granted() / u64::from(plan.nodes)).max(MEMORY_MIN);
     format!(
         "[node]\nname = {name:?}\ndata = \"data\"\nlisten = \"{address}\"\nslots = {slots}\n\
          memory = {memory}\n{}",

@@ -160,7 +160,9 @@ impl NodeProcess {
 
     /// The error for a node that exited during startup, with the tail of its log.
     pub(super) fn did_not_start(&self, status: ExitStatus) -> Error {
-        let (name, how, log) = (&self.name, ending(status), self.log());
+        let name = &self.name;
+        let how = ending(status);
+        let log = self.log();
         let tail = tail(&log);
         Error::Unexpected(format!(
             "{name} did not start: {how}; {} ends with\n{tail}",

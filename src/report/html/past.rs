@@ -46,7 +46,9 @@ pub(super) struct Failed {
 impl Past {
     pub(crate) fn of(entries: &[Entry]) -> Self {
         let mut past = Self::default();
-        entries.iter().for_each(|entry| past.add(entry));
+        for entry in entries.iter() {
+            past.add(entry);
+        }
         past
     }
 
@@ -76,7 +78,9 @@ impl Past {
                 *self.failures.entry(*unit).or_default() += 1;
                 self.slots.insert(*slot);
                 self.last = self.last.max(self.time.at(entry.at));
-                let (unit, slot, why) = (*unit, *slot, failure.to_string());
+                let unit = *unit;
+                let slot = *slot;
+                let why = failure.to_string();
                 self.failed.push(Failed { unit, slot, at: entry.at, why });
             }
             _ => {}

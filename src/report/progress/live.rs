@@ -56,7 +56,8 @@ impl Stage {
 
     /// Installs a panic hook that erases the view first, so that the message is not overdrawn.
     pub(crate) fn make_way_for_panics(&self) {
-        let (stage, before) = (self.clone(), std::panic::take_hook());
+        let stage = self.clone();
+        let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             // A thread that panics while drawing already holds the lock.
             let screen = stage.0.try_lock().map(|mut screen| {

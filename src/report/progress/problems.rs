@@ -23,7 +23,8 @@ fn failure_lines_for(
     host: Option<&PythonHost>,
 ) -> Vec<String> {
     let failed: usize = groups.iter().map(|group| group.trials.len()).sum();
-    let (count, study) = (counted(failed as u64, "trial", "trials"), quoted(study));
+    let count = counted(failed as u64, "trial", "trials");
+    let study = quoted(study);
     let retry = match host.map(|host| host.kind) {
         None => format!("`wallaby retry {study}`"),
         Some(HostKind::Call) => "`retry()` of the study that `wallaby.run` returns".to_owned(),

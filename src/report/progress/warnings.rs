@@ -16,9 +16,9 @@ impl<W: Write + Send> Progress for Warnings<W> {
             Record::UnitFailed { failure, .. } => *failure != Failure::TrainerLost,
             _ => false,
         };
-        if let Some(news) = news(study, entry).filter(|_| failed) {
+        if failed && let Some(message) = news(study, entry) {
             // A closed pipe must not stop the study.
-            let _ = writeln!(self.0, "wallaby: {news}");
+            let _ = writeln!(self.0, "wallaby: {message}");
         }
     }
 }

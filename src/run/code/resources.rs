@@ -32,7 +32,8 @@ fn gpus(milligpus: u32) -> f64 {
 pub(crate) fn default_share(file: &StudyFile, machine: &Machine) -> Option<String> {
     let capacity = machine.capacity();
     let is_default = file.program.as_ref()?.spec.resources.milligpus.is_none() && capacity.gpus > 0;
-    let (share, all) = (gpus(capacity.default_milligpus), capacity.gpus);
+    let share = gpus(capacity.default_milligpus);
+    let all = capacity.gpus;
     is_default.then(|| {
         format!("GPUs per trial: {share} of {all}; resources.gpus changes that, 0 runs on the CPUs")
     })

@@ -38,7 +38,8 @@ pub(crate) struct Site {
 impl Site {
     /// For a study that has this machine to itself.
     pub(crate) fn local(file: &StudyFile) -> Result<Self, Error> {
-        let (devices, machine) = (Devices::open(file.run.device)?, resources::local_machine(file));
+        let devices = Devices::open(file.run.device)?;
+        let machine = resources::local_machine(file);
         let slots = machine.as_ref().and_then(|machine| resources::local_slots(file, machine).ok());
         let slots = slots.or(file.run.slots).unwrap_or_else(|| devices.slots()).max(1);
         let memory = Memory::new(file.run.memory.unwrap_or_else(granted), slots);
@@ -47,7 +48,10 @@ impl Site {
 
     /// Fails if one trial needs more resources than this machine has.
     pub(crate) fn require_resources(&self, file: &StudyFile) -> Result<(), Error> {
-        self.machine.iter().try_for_each(|machine| resources::local_slots(file, machine).map(drop))
+        if let Some(machine) = &self.machine {
+            resources::local_slots(file, machine)?;
+        }
+        Ok(())
     }
 
     /// Builds a study's executor. `source` restores a missing blob.
@@ -59,7 +63,8 @@ impl Site {
         source: Box<Source>,
         registry: &Registry,
     ) -> Result<Execution, Error> {
-        let (spec, source) = (&creation.spec, Arc::<Source>::from(source));
+        let spec = &creation.spec;
+        let source = Arc::<Source>::from(source);
         for model in &spec.models.0 {
             registry.of(model).map_err(|error| Error::Usage(error.to_string()))?;
         }
@@ -126,7 +131,7 @@ pub(crate) fn local_execution(
         let why = "a node does not run user code for this; `wallaby fetch` downloads the study";
         return Err(Error::Unfit(format!("model.{program}: {why}")));
     }
-    let (site, source) =
-        (Site { memory: Memory::new(granted(), 1), ..Site::local(file)? }, source_of(file, &blobs));
+    let site = Site { memory: Memory::new(granted(), 1), ..Site::local(file)? };
+    let source = source_of(file, &blobs);
     site.execution(creation, facts, blobs, source, registry)
 }

@@ -60,7 +60,8 @@ fn numbers() -> Problem {
 fn what_is_not_said_has_its_default() {
     let study = parse(STUDY, "studies/s.toml", &[]).unwrap();
     assert_eq!((study.seed, study.models.families().collect()), (0, vec!["mlp"]));
-    let (path, folder) = ("digits.csv".to_owned(), "studies".into());
+    let path = "digits.csv".to_owned();
+    let folder = "studies".into();
     let mut data = DataSpec::of(Source { path, folder, ..Source::default() });
     data.target = Some(ColumnRef::Name("label".into()));
     data.seed = study.data.spec.seed;
@@ -275,11 +276,11 @@ fn several_families_are_compared_each_with_its_own_parameters() {
         let space = &study.search.space;
         let names: Vec<&String> = space.domains.keys().collect();
         assert_eq!(names, ["family", "learning_rate", "width"]);
-        assert_eq!(space.conditions.keys().collect::<Vec<_>>(), ["width"], "a line has none");
+        assert_eq!(space.conditions.keys().collect::<Vec<_>>(), ["width"], "linear has no width");
         let [linear, mlp] = study.models.0.as_slice() else { panic!("{:?}", study.models) };
         assert_eq!(linear.keys().collect::<Vec<_>>(), ["family"]);
         assert_eq!(mlp["normalize"], true.into());
-        assert!(study.search.shaping.contains("family"), "a state is of one family");
+        assert!(study.search.shaping.contains("family"), "a checkpoint belongs to one family");
         let again = parse(&study.canonical(), "study.json", &[]).unwrap();
         assert_eq!((&again.search, &again.models), (&study.search, &study.models));
     }

@@ -81,7 +81,8 @@ impl<'a> Runs<'a> {
 
     fn search(&self) -> Result<Vec<Json>, Failure> {
         let filter = format!("tags.`{STUDY_TAG}` = '{}'", self.identity);
-        let (mut runs, mut page) = (Vec::new(), String::new());
+        let mut runs = Vec::new();
+        let mut page = String::new();
         loop {
             let request = json!({
                 "experiment_ids": [self.experiment], "filter": filter, "max_results": 1000,
@@ -162,9 +163,10 @@ impl<'a> Runs<'a> {
     }
 
     fn batch(&self, run: &Run, kind: &str, items: &[Json]) -> Result<(), Failure> {
-        items.chunks(BATCH).try_for_each(|some| {
-            self.server.post("runs/log-batch", &json!({"run_id": run.id, kind: some})).map(drop)
-        })
+        for chunk in items.chunks(BATCH) {
+            self.server.post("runs/log-batch", &json!({"run_id": run.id, kind: chunk}))?;
+        }
+        Ok(())
     }
 
     fn end(&self, run: &Run, status: &str, at: u64) -> Result<(), Failure> {

@@ -137,7 +137,8 @@ impl Server {
             path.read_dir().and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect());
         let names: BTreeSet<OsString> =
             names.map_err(|error| Failure::permanent(format!("{}: {error}", path.display())))?;
-        let (mut keys, mut rejected) = (Keys::default(), Ok(()));
+        let mut keys = Keys::default();
+        let mut rejected = Ok(());
         for name in names {
             let url = format!("{url}/{}", encoded(&keys.of_file(&name.to_string_lossy())));
             match self.upload(&path.join(name), &url) {

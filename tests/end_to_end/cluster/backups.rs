@@ -26,7 +26,8 @@ impl Cluster {
 #[test]
 fn a_backup_of_a_busy_cluster_becomes_another_cluster_that_ends_the_same() {
     for more in [&[][..], &["--checkpoints"]] {
-        let (kept, plot) = (tempfile::tempdir().unwrap(), Plot::default());
+        let kept = tempfile::tempdir().unwrap();
+        let plot = Plot::default();
         let file = kept.path().join("cluster.tar");
         let file = file.to_str().unwrap();
         let cluster = Layout::voters(3, "delay:100").start();
@@ -106,8 +107,12 @@ fn the_last_voter_that_is_left_goes_on_alone_and_new_ones_join_it() {
     let accepted = [&recover[..], &["--lose-newest-records"]].concat();
     let early = cluster.sandbox.wallaby(&accepted).finish().expect(FOLDER_UNUSABLE);
     early.complains("in use by another process");
-    ["node1", "node2", "node3"].iter().for_each(|name| cluster.kill(name));
-    ["node1", "node3"].iter().for_each(|name| cluster.wipe(name));
+    for name in ["node1", "node2", "node3"].iter() {
+        cluster.kill(name);
+    }
+    for name in ["node1", "node3"].iter() {
+        cluster.wipe(name);
+    }
 
     let shown = cluster.sandbox.wallaby(&recover).finish().expect(0);
     shown.complains("nothing is changed yet");
@@ -118,7 +123,9 @@ fn the_last_voter_that_is_left_goes_on_alone_and_new_ones_join_it() {
     again.complains("is already the only voter: start it");
     cluster.start("node2");
     cluster.await_ready();
-    ["node1", "node3"].iter().for_each(|name| cluster.start(name));
+    for name in ["node1", "node3"].iter() {
+        cluster.start(name);
+    }
     cluster.await_ready();
     // Resubmitting uploads the partitions that only the other two nodes held.
     cluster.conclude_study(&plot);

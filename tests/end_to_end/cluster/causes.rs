@@ -24,7 +24,9 @@ fn damage(cluster: &Cluster, blob: &Digest) -> Vec<String> {
     let copy = |data: &std::path::Path| data.join("blobs").join(&digits[..2]).join(&digits[2..]);
     let having = cluster.nodes().iter().filter(|node| copy(node.data()).exists());
     let having: Vec<_> = having.collect();
-    having.iter().for_each(|node| flip_byte(&copy(node.data()), 100));
+    for node in having.iter() {
+        flip_byte(&copy(node.data()), 100);
+    }
     having.into_iter().map(|node| node.name.clone()).collect()
 }
 
@@ -36,7 +38,9 @@ fn a_partition_of_which_every_copy_is_damaged_is_named() {
     cluster.await_units(plot.name, 10);
     let blob = partition_of(&cluster, plot.name, 2);
     // Restart the nodes, because a partition cached in memory is not read again.
-    cluster.there().iter().for_each(|name| cluster.kill(name));
+    for name in cluster.there().iter() {
+        cluster.kill(name);
+    }
     let had = damage(&cluster, &blob);
     assert!(had.len() >= 2, "{had:?}");
     cluster.start_all();
@@ -70,7 +74,9 @@ fn without_a_majority_a_command_says_that_its_outcome_is_not_known_and_status_wh
     cluster.submit(&plot, &[]);
     cluster.await_units(plot.name, 5);
     let followers = cluster.followers();
-    followers.iter().for_each(|name| cluster.kill(name));
+    for name in followers.iter() {
+        cluster.kill(name);
+    }
     let told = cluster.wallaby(&["pause", plot.name]).finish().expect(17);
     let told = told.complains("the outcome is unknown");
     let told = told.complains("`wallaby status steered`");
@@ -96,10 +102,14 @@ fn fetch_waits_for_nodes_that_are_down_and_goes_on_when_they_are_back() {
     cluster.await_phase(plot.name, StudyPhase::Ended, DEADLINE);
     // Each of these holds the only replica of some partitions.
     let down = [cluster.followers().remove(0), "node4".to_owned()];
-    down.iter().for_each(|name| cluster.kill(name));
+    for name in down.iter() {
+        cluster.kill(name);
+    }
     let mut fetching = cluster.wallaby(&["fetch", plot.name, "fetched"]).start();
     fetching.await_complaint("waits up to 60 s");
-    down.iter().for_each(|name| cluster.start(name));
+    for name in down.iter() {
+        cluster.start(name);
+    }
     let fetched = fetching.finish().expect(0);
     assert!(!fetched.err.contains("missing"), "{}", fetched.err);
     cluster.sandbox.wallaby(&["verify", "fetched"]).finish().expect(0);

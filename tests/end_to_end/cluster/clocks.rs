@@ -48,7 +48,8 @@ fn clocks_that_jump_by_hours_on_the_leader_and_on_a_trainer_change_nothing() {
     let plot = Plot { epochs: 4, ..Plot::default() };
     cluster.submit(&plot, &[]);
     let before = cluster.await_units(plot.name, 10).units_done;
-    let (leader, follower) = (cluster.leader(), cluster.followers().remove(0));
+    let leader = cluster.leader();
+    let follower = cluster.followers().remove(0);
     cluster.sandbox.write(&format!("{leader}/clock"), "+5h");
     cluster.sandbox.write(&format!("{follower}/clock"), "-7h");
     cluster.await_units(plot.name, before + 20);

@@ -50,7 +50,9 @@ fn with_a_trainer(faults: &'static str) -> Layout {
 fn a_trainer_that_joins_in_mid_study_gets_work() {
     // With one replica, the new node's partitions can be trained on nowhere else.
     let mut cluster = Layout { replicas: 1, ..with_a_trainer("delay:150") }.set_up();
-    ["node1", "node2", "node3"].iter().for_each(|name| cluster.start(name));
+    for name in ["node1", "node2", "node3"].iter() {
+        cluster.start(name);
+    }
     cluster.await_ready();
     let plot = Plot::default();
     cluster.submit(&plot, &[]);
@@ -68,7 +70,9 @@ fn a_trainer_that_joins_in_mid_study_gets_work() {
 #[test]
 fn a_trainer_that_joins_in_mid_study_does_its_share_although_trials_could_stay_where_they_are() {
     let mut cluster = with_a_trainer("delay:100").set_up();
-    ["node1", "node2", "node3"].iter().for_each(|name| cluster.start(name));
+    for name in ["node1", "node2", "node3"].iter() {
+        cluster.start(name);
+    }
     cluster.await_ready();
     let plot = Plot { trials: 8, epochs: 3, partitions: 8, ..Plot::default() };
     cluster.submit(&plot, &[]);

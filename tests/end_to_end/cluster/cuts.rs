@@ -39,7 +39,8 @@ fn number(cluster: &Cluster, name: &str) -> Result<NodeId, String> {
 fn deeds(cluster: &Cluster, study: &str, name: &str) -> Result<(usize, Vec<Unit>), String> {
     let node = number(cluster, name)?;
     let entries = cluster.ask(|api, witness| api.records(witness, study))?;
-    let (mut results, mut lost) = (0, Vec::new());
+    let mut results = 0;
+    let mut lost = Vec::new();
     for entry in entries {
         match entry.record {
             Record::UnitCommitted(commit) if commit.slot.node == node => results += 1,
@@ -80,7 +81,8 @@ fn cut_from_the_leader(victim: impl Fn(&Cluster) -> String, cut: impl Fn(&Networ
     let plot = long();
     cluster.submit(&plot, &[]);
     let before = cluster.await_units(plot.name, 10).units_done;
-    let (leader, victim) = (cluster.leader(), victim(&cluster));
+    let leader = cluster.leader();
+    let victim = victim(&cluster);
     let began = Instant::now();
     cut(&network, &leader, &victim);
     cluster.believe(&victim, false);

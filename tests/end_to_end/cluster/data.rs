@@ -38,7 +38,8 @@ fn a_study_without_the_only_holder_of_a_partition_pauses_and_goes_on_when_it_is_
     let at = |wanted: fn(&Record) -> bool| entries.iter().position(|entry| wanted(&entry.record));
     let lost =
         |record: &Record| matches!(record, Record::StudyPaused { cause: Pause::DataLost(_) });
-    let (from, to) = (at(lost).unwrap(), at(|r| matches!(r, Record::StudyResumed)).unwrap());
+    let from = at(lost).unwrap();
+    let to = at(|r| matches!(r, Record::StudyResumed)).unwrap();
     assert!(from < to, "it pauses, then it goes on: records {from} and {to}");
     for entry in &entries[from..to] {
         if let Record::UnitCommitted(commit) = &entry.record {

@@ -43,7 +43,8 @@ pub(crate) struct Allowed {
 impl Default for Allowed {
     /// The tolerances after a kill.
     fn default() -> Self {
-        let (failing, garbage_max) = (BTreeSet::new(), GARBAGE_OF_A_KILL);
+        let failing = BTreeSet::new();
+        let garbage_max = GARBAGE_OF_A_KILL;
         Self { failing, garbage_max, tidying: TIDYING, copies: None }
     }
 }

@@ -57,7 +57,8 @@ impl Layout {
         let addresses: Vec<SocketAddr> = (0..self.nodes).map(|n| launch.address(n)).collect();
         sandbox.write("cluster.toml", self.cluster_section(SECRET, &addresses));
         let node = |(address, number): (&SocketAddr, usize)| {
-            let (name, slots) = (format!("node{number}"), self.slots);
+            let name = format!("node{number}");
+            let slots = self.slots;
             let cluster = self.cluster_section(&format!("../{SECRET}"), &addresses);
             let own = format!(
                 "[node]\nname = {name:?}\ndata = \"data\"\nlisten = \"{address}\"\nslots = {slots}\n"
@@ -70,7 +71,8 @@ impl Layout {
         };
         let nodes = addresses.iter().zip(1..).map(node).collect();
         let api = Api::new(&sandbox.path(SECRET));
-        let (voters, replicas) = (self.voters, self.replicas as usize);
+        let voters = self.voters;
+        let replicas = self.replicas as usize;
         Cluster { nodes, voters, launch, api, sandbox, replicas, wiped: 0 }
     }
 
@@ -85,7 +87,9 @@ impl Layout {
     fn cluster_section(&self, secret: &str, addresses: &[SocketAddr]) -> String {
         let quoted = |text: String| format!("{text:?}");
         let seeds: Vec<String> = addresses.iter().map(|a| quoted(a.to_string())).collect();
-        let (seeds, voters, replicas) = (seeds.join(", "), self.voters, self.replicas);
+        let seeds = seeds.join(", ");
+        let voters = self.voters;
+        let replicas = self.replicas;
         format!(
             "[cluster]\nsecret_file = \"{secret}\"\nseeds = [{seeds}]\nvoters = {voters}\n\
              replicas = {replicas}\n"
@@ -149,10 +153,14 @@ impl Cluster {
     pub(crate) fn start_all(&mut self) {
         let names: Vec<String> = self.nodes.iter().map(|node| node.name.clone()).collect();
         let (first, others) = names.split_at(self.voters.min(names.len()));
-        first.iter().for_each(|name| self.start(name));
+        for name in first.iter() {
+            self.start(name);
+        }
         self.await_ready();
         if !others.is_empty() {
-            others.iter().for_each(|name| self.start(name));
+            for name in others.iter() {
+                self.start(name);
+            }
             self.await_ready();
         }
     }
@@ -213,7 +221,9 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn stop_all(&mut self) {
         let there = self.there();
-        there.iter().for_each(|name| self.node(name).signal(Signal::TERM));
+        for name in there.iter() {
+            self.node(name).signal(Signal::TERM);
+        }
         for name in there {
             let what = format!("{name} ends when it is asked to");
             let status = await_some(&what, DEADLINE, || {
@@ -405,7 +415,9 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         self.nodes.iter_mut().for_each(Node::kill);
         if std::thread::panicking() {
-            self.nodes.iter().for_each(|node| eprint!("{}", node.tail()));
+            for node in &self.nodes {
+                eprint!("{}", node.tail());
+            }
         }
     }
 }

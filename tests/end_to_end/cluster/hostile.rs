@@ -77,7 +77,9 @@ fn strangers_on_the_tcp_port_are_refused_and_keep_no_peer_out() {
         let said = node.log_of_this_life();
         assert!(said.contains("rejected a connection from 127.0.0.1"), "{said}");
     }
-    watched.iter().for_each(|node| node.grew_at_most(&cluster, 128 * MIB, 4));
+    for node in watched.iter() {
+        node.grew_at_most(&cluster, 128 * MIB, 4);
+    }
     cluster.conclude_allowing(&[&BEFORE, &PLOT], &Allowed::default());
 }
 
@@ -107,7 +109,9 @@ fn datagrams_of_strangers_and_repeated_ones_are_refused_on_every_udp_port() {
     let names = |nodes: &[NodeInfo]| nodes.iter().map(|n| (n.id, n.boot)).collect::<Vec<_>>();
     assert_eq!(names(&known), names(&after), "nobody came and nobody went");
     // One log line per source port.
-    watched.iter().for_each(|node| node.grew_at_most(&cluster, 128 * MIB, 12));
+    for node in watched.iter() {
+        node.grew_at_most(&cluster, 128 * MIB, 12);
+    }
     cluster.conclude_allowing(&[&BEFORE, &PLOT], &Allowed::default());
 }
 
@@ -132,7 +136,9 @@ fn nonsense_from_an_authenticated_peer_is_refused_on_every_route() {
     let said = wire.ask(cluster.node("node1").address, "GET /v1/studies", b"").text;
     assert_eq!(said.matches("\"trials_max\"").count(), 2, "a study came from nonsense: {said}");
     // Several bodies of up to 64 MiB were in flight.
-    watched.iter().for_each(|node| node.grew_at_most(&cluster, 320 * MIB, 4));
+    for node in watched.iter() {
+        node.grew_at_most(&cluster, 320 * MIB, 4);
+    }
     cluster.conclude_allowing(&[&BEFORE, &PLOT], &Allowed::default());
 }
 
@@ -158,7 +164,9 @@ fn authenticated_sessions_of_garbage_are_ended_and_seldom_spoken_of() {
         assert!(few.contains(&count("closed an actor connection from 127.0.0.1")), "{said}");
         assert!(few.contains(&count("received an undecodable message")), "{said}");
     }
-    watched.iter().for_each(|node| node.grew_at_most(&cluster, 256 * MIB, 8));
+    for node in watched.iter() {
+        node.grew_at_most(&cluster, 256 * MIB, 8);
+    }
     drop(insider);
     cluster.conclude_allowing(&[&BEFORE, &PLOT], &Allowed::default());
 }

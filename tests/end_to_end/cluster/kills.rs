@@ -51,7 +51,8 @@ fn five_voters_lose_their_leader_and_another_at_once() {
     let plot = Plot::default();
     cluster.submit(&plot, &[]);
     let before = cluster.await_units(plot.name, 12).units_done;
-    let (leader, other) = (cluster.leader(), cluster.followers().remove(0));
+    let leader = cluster.leader();
+    let other = cluster.followers().remove(0);
     let killed = Instant::now();
     cluster.kill(&leader);
     cluster.kill(&other);
@@ -68,7 +69,9 @@ fn a_cluster_of_which_every_node_is_killed_goes_on_when_they_are_back() {
     cluster.submit(&plot, &[]);
     let before = cluster.await_units(plot.name, 20).units_done;
     let names = cluster.there();
-    names.iter().for_each(|name| cluster.kill(name));
+    for name in names.iter() {
+        cluster.kill(name);
+    }
     let (first, others) = names.split_first().unwrap();
     cluster.start(first);
     for listing in ["nodes", "status"] {
@@ -82,7 +85,9 @@ fn a_cluster_of_which_every_node_is_killed_goes_on_when_they_are_back() {
         );
     }
     let restarted = Instant::now();
-    others.iter().for_each(|name| cluster.start(name));
+    for name in others.iter() {
+        cluster.start(name);
+    }
     cluster.leader();
     tell("all were killed and started: somebody leads", restarted.elapsed());
     await_progress(&cluster, plot.name, before, restarted);

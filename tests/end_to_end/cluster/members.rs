@@ -78,7 +78,9 @@ fn a_voter_that_never_comes_back_is_replaced_and_the_next_death_stops_nothing() 
     // A dead member is removed by command.
     let said = cluster.said(&["members", "remove", "node1"]);
     assert!(!said.contains("node1"), "{said}");
-    ["node1", "node2"].iter().for_each(|name| cluster.start(name));
+    for name in ["node1", "node2"].iter() {
+        cluster.start(name);
+    }
     cluster.await_ready();
     cluster.conclude(&plot);
 }
@@ -117,7 +119,9 @@ fn operators_choose_who_votes() {
 /// A cluster of three voters, and a fourth node that is not started.
 fn three_of_four(faults: &'static str) -> (Cluster, Vec<MemberInfo>) {
     let mut cluster = Layout { nodes: 4, ..Layout::voters(3, faults) }.set_up();
-    ["node1", "node2", "node3"].iter().for_each(|name| cluster.start(name));
+    for name in ["node1", "node2", "node3"].iter() {
+        cluster.start(name);
+    }
     cluster.await_ready();
     let voters = cluster.await_voters(&["node1", "node2", "node3"]);
     (cluster, voters)
@@ -143,7 +147,8 @@ fn the_name_of_a_node_that_is_there_is_refused_and_nobody_is_disturbed() {
 fn a_voter_with_an_old_disk_joins_as_a_new_one_and_takes_nothing_with_it() {
     let mut cluster = Layout::voters(3, "").start();
     let victim = cluster.followers().remove(0);
-    let (data, copy) = (cluster.node(&victim).data().to_owned(), cluster.sandbox.path("copy"));
+    let data = cluster.node(&victim).data().to_owned();
+    let copy = cluster.sandbox.path("copy");
     cluster.kill(&victim);
     copy_folder(&data, &copy);
     cluster.start(&victim);

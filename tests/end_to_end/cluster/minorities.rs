@@ -96,7 +96,8 @@ fn a_leader_alone_commits_nothing_and_follows_the_one_that_the_majority_has_elec
 #[test]
 fn a_follower_alone_commits_nothing_and_has_everything_when_it_is_back() {
     let Some((mut cluster, network, plot)) = three() else { return };
-    let (leader, alone) = (cluster.leader(), cluster.followers().remove(0));
+    let leader = cluster.leader();
+    let alone = cluster.followers().remove(0);
     let cut = Instant::now();
     network.isolate(&alone);
     cluster.believe(&alone, false);

@@ -35,7 +35,9 @@ struct Namespaces {
 impl Drop for Namespaces {
     fn drop(&mut self) {
         // Waiting closes its standard input.
-        self.relay.iter_mut().for_each(|relay| drop(relay.wait()));
+        if let Some(relay) = &mut self.relay {
+            drop(relay.wait());
+        }
     }
 }
 
@@ -126,7 +128,9 @@ impl Network {
     /// Cuts a node off from all other nodes. The test process can still reach it.
     #[track_caller]
     pub(crate) fn isolate(&self, node: &str) {
-        self.0.others(node).iter().for_each(|other| self.cut(node, other));
+        for other in self.0.others(node).iter() {
+            self.cut(node, other);
+        }
     }
 
     /// Drops this fraction of the packets between a node and the others, in both directions.
@@ -174,7 +178,8 @@ impl Namespaces {
     /// filters, such as Docker's, do not apply to it.
     #[track_caller]
     fn make(&mut self, link: Option<Link>) {
-        let (outside, bridge) = (self.number.name(), self.space("bridge"));
+        let outside = self.number.name();
+        let bridge = self.space("bridge");
         ip(&format!("netns add {bridge}"));
         ip_inside(&bridge, "link add bridge type bridge");
         ip_inside(&bridge, "link set bridge up");
@@ -184,7 +189,8 @@ impl Namespaces {
         ip(&format!("link set {outside} up"));
         self.relay = link.map(|link| link.relay(&bridge, &self.names()));
         for (number, node) in self.names().iter().enumerate() {
-            let (space, address) = (self.space(node), self.address(number).ip());
+            let space = self.space(node);
+            let address = self.address(number).ip();
             ip(&format!("netns add {space}"));
             ip_inside(
                 &bridge,

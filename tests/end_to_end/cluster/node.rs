@@ -29,8 +29,12 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn new(name: String, address: SocketAddr, folder: PathBuf) -> Self {
-        let (variables, data) = (BTreeMap::new(), folder.join("data"));
-        let (child, frozen, believed, began_at) = (None, false, true, 0);
+        let variables = BTreeMap::new();
+        let data = folder.join("data");
+        let child = None;
+        let frozen = false;
+        let believed = true;
+        let began_at = 0;
         Self { name, address, folder, variables, data, child, frozen, believed, began_at }
     }
 

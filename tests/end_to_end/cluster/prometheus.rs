@@ -55,7 +55,8 @@ fn a_prometheus_reads_the_metrics_of_a_node_with_and_without_encryption() {
         return;
     }
     let mut cluster = Layout::voters(1, "").set_up();
-    let (plain, server) = (free_address(), free_address());
+    let plain = free_address();
+    let server = free_address();
     cluster.start_with("node1", &["--metrics", &plain.to_string()]);
     cluster.await_ready();
     let plot = Plot { trials: 1, epochs: 1, partitions: 2, ..Plot::default() };

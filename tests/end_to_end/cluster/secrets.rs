@@ -8,7 +8,9 @@ use wallaby_links::secret::Secret;
 #[test]
 fn a_node_with_another_secret_is_refused_and_both_sides_say_so() {
     let mut cluster = Layout { nodes: 4, ..Layout::voters(3, "delay:20") }.set_up();
-    ["node1", "node2", "node3"].iter().for_each(|name| cluster.start(name));
+    for name in ["node1", "node2", "node3"].iter() {
+        cluster.start(name);
+    }
     cluster.await_ready();
     let other = cluster.sandbox.path("other.secret");
     Secret::generate().write_new(&other).unwrap();

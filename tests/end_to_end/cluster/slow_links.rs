@@ -36,7 +36,8 @@ fn progresses(cluster: &Cluster, units: u64) -> u64 {
 }
 
 fn stays_stable_for_ten_minutes(cluster: &Cluster) {
-    let (name, began) = (Plot::default().name, Instant::now());
+    let name = Plot::default().name;
+    let began = Instant::now();
     let units = progresses(cluster, 6);
     std::thread::sleep(Duration::from_secs(600).saturating_sub(began.elapsed()));
     cluster.await_units(name, units + 1);

@@ -23,7 +23,9 @@ fn for_programs(mut cluster: Cluster) -> Cluster {
     cluster.set_variable("WALLABY_NODE_ENV", "NODE,SHARED");
     cluster.set_variable("SHARED", &cluster.sandbox.path("").display().to_string());
     let names: Vec<String> = cluster.nodes().iter().map(|node| node.name.clone()).collect();
-    names.iter().for_each(|name| cluster.set_variable_of(name, "NODE", name));
+    for name in names.iter() {
+        cluster.set_variable_of(name, "NODE", name);
+    }
     cluster.start_all();
     cluster
 }
@@ -99,7 +101,8 @@ fn programs_that_nobody_took_over_count_after_their_node_was_frozen() {
     let script = "echo $1 >> $SHARED/started; until [ -e $SHARED/go ]; do sleep 0.1; done";
     cluster.submit_script(6, script);
     cluster.await_lines("started", 6);
-    let (leader, frozen) = (cluster.leader(), cluster.followers().remove(0));
+    let leader = cluster.leader();
+    let frozen = cluster.followers().remove(0);
     cluster.freeze(&frozen);
     let running = |cluster: &Cluster, count: usize| {
         await_some(&format!("{count} units run"), DEADLINE, || {

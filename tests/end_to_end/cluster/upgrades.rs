@@ -12,7 +12,9 @@ const PROTOCOLS: &str = "WALLABY_PROTOCOLS";
 fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
     let mut cluster = Layout::voters(3, "delay:100").set_up();
     let names = ["node1", "node2", "node3"];
-    names.iter().for_each(|name| cluster.set_variable_of(name, PROTOCOLS, "1-1"));
+    for name in names.iter() {
+        cluster.set_variable_of(name, PROTOCOLS, "1-1");
+    }
     cluster.start_all();
     cluster.await_ready();
     let plot = Plot::default();
@@ -66,7 +68,8 @@ fn a_feature_that_needs_an_upgrade_names_the_outdated_nodes() {
 fn nodes_show_the_version_and_commit_of_their_binary() {
     let cluster = Layout::voters(1, "").start();
     let printed = cluster.said(&["--version"]);
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("WALLABY_BUILD_COMMIT"));
+    let version = env!("CARGO_PKG_VERSION");
+    let commit = env!("WALLABY_BUILD_COMMIT");
     assert_eq!(printed, format!("wallaby {version} ({commit})\n"));
     assert!(cluster.said(&["nodes"]).contains(&format!(" {version} ({commit}) ")));
     let node = cluster.state_seen_by("node1", "node1").unwrap();

@@ -64,7 +64,8 @@ fn no_trial_shares_a_gpu_and_only_parking_repeats_epochs() {
             .expect(0)
             .err
             .contains("cannot resume");
-        let (study, trained) = (shown(&sandbox, "run"), sandbox.read("trained"));
+        let study = shown(&sandbox, "run");
+        let trained = sandbox.read("trained");
         let repeated =
             trained.lines().count() + 1 - sandbox.read("run/metrics.csv").lines().count();
         assert_eq!(

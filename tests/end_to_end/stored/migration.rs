@@ -34,7 +34,8 @@ fn a_migration_that_is_killed_is_completed_by_the_next_command() {
     {
         let sandbox = unpack(1);
         sandbox.copy("runs/network-1", "run");
-        let (process, began) = (sandbox.wallaby(&["resume", "run"]).start(), Instant::now());
+        let process = sandbox.wallaby(&["resume", "run"]).start();
+        let began = Instant::now();
         let has = |name| sandbox.path("run").join(name).exists();
         while !has(stage) && !has("report.html") {
             assert!(began.elapsed() < Duration::from_secs(60), "{stage} never appeared");

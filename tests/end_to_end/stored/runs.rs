@@ -11,7 +11,8 @@ fn reads_resumes_and_extends(format: u16, study: &str) {
 }
 
 fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
-    let (finished, killed) = (format!("{study}-1"), format!("{study}-2"));
+    let finished = format!("{study}-1");
+    let killed = format!("{study}-2");
     let path = |name: &str| format!("runs/{name}");
     sandbox.copy(&path(&killed), "copy");
     assert_whole(sandbox, &killed, "copy");
@@ -36,7 +37,9 @@ fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
 #[test]
 fn folds_ensembles_lag_rules_and_dynamic_spaces_are_read_resumed_and_extended() {
     let sandbox = unpack("3-search");
-    ["auto", "dynamic", "lag"].into_iter().for_each(|study| continues(&sandbox, 3, study, 14));
+    for study in ["auto", "dynamic", "lag"] {
+        continues(&sandbox, 3, study, 14);
+    }
 }
 
 #[test]
@@ -55,21 +58,29 @@ fn every_run_of_release_0_3_is_read_resumed_and_extended() {
 
 #[test]
 fn networks_of_every_format_are_read_resumed_and_extended() {
-    FORMATS.for_each(|format| reads_resumes_and_extends(format, "network"));
+    for format in FORMATS {
+        reads_resumes_and_extends(format, "network");
+    }
     reads_resumes_and_extends(1, "grid");
     reads_resumes_and_extends(1, "unscaled");
 }
 
 #[test]
 fn trees_are_read_resumed_and_extended() {
-    FORMATS.skip(1).for_each(|format| reads_resumes_and_extends(format, "trees"));
+    for format in FORMATS.skip(1) {
+        reads_resumes_and_extends(format, "trees");
+    }
 }
 
 #[test]
 fn functions_and_classes_are_read_resumed_and_extended() {
-    FORMATS.skip(1).for_each(|format| reads_resumes_and_extends(format, "function"));
+    for format in FORMATS.skip(1) {
+        reads_resumes_and_extends(format, "function");
+    }
     if python().is_some() {
-        FORMATS.skip(1).for_each(|format| reads_resumes_and_extends(format, "class"));
+        for format in FORMATS.skip(1) {
+            reads_resumes_and_extends(format, "class");
+        }
     }
 }
 

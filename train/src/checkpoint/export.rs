@@ -48,7 +48,8 @@ fn archived(folds: &[&[u8]]) -> Result<Exported, CheckpointError> {
     let unwritable = |error: std::io::Error| CheckpointError::Unwritable(error.to_string());
     let mut archive = tar::Builder::new(Vec::new());
     for (fold, state) in folds.iter().enumerate() {
-        let (Exported { ending, bytes }, mut header) = (exported(state)?, tar::Header::new_ustar());
+        let Exported { ending, bytes } = exported(state)?;
+        let mut header = tar::Header::new_ustar();
         header.set_size(bytes.len() as u64);
         header.set_mode(0o644);
         header.set_mtime(0);

@@ -40,7 +40,8 @@ pub(super) fn cards(kind: DeviceKind, device_type: DeviceType) -> Vec<Candidate>
 /// information.
 #[cfg(unix)]
 fn silently<T>(work: impl FnOnce() -> T) -> T {
-    let (kept, nowhere) = (rustix::io::dup(std::io::stderr()), std::fs::File::create("/dev/null"));
+    let kept = rustix::io::dup(std::io::stderr());
+    let nowhere = std::fs::File::create("/dev/null");
     let silent = kept.is_ok() && nowhere.is_ok_and(|it| rustix::stdio::dup2_stderr(it).is_ok());
     let result = work();
     if let Ok(kept) = kept

@@ -146,7 +146,8 @@ mod tests {
     fn running_statistics_survive_a_hop() {
         let (problem, partition) = synthetic::regression(0, 75, INPUTS);
         let config = complete(&Neural(ProbeArchitecture).parameters(), &Config::new());
-        let (device, seed) = (Device::cpu(), Seed::of_study(1));
+        let device = Device::cpu();
+        let seed = Seed::of_study(1);
         let progress = Progress::default();
         let start = Unit::first(&config, &problem, seed, &device, &progress);
         let train = |unit: Unit<'_>| Neural(ProbeArchitecture).train(&unit, &partition).unwrap();

@@ -31,10 +31,12 @@ fn check<A: Architecture + Copy>(
     settings: &[(&str, Value)],
     (problem, rows): &(Problem, Partition),
 ) {
-    let (family, name) = (Neural(architecture), architecture.name());
+    let family = Neural(architecture);
+    let name = architecture.name();
     let given = [settings, &[("batch_size", Value::Int(16)), ("clip", 1.0.into())]].concat();
     let config = given.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    let (config, progress) = (complete(&family.parameters(), &config), Progress::default());
+    let config = complete(&family.parameters(), &config);
+    let progress = Progress::default();
     let unit = Unit::first(&config, problem, Seed::of_study(1), gpu, &progress);
     let network = restore::network(&architecture, &unit, None, &gpu.training()).unwrap();
     let batch = Batch::gather(rows, &problem.inputs, &[0, 1], &gpu.training()).unwrap();
@@ -42,7 +44,8 @@ fn check<A: Architecture + Copy>(
     assert!(output.device() == gpu.training() && !is_on_cpu(&output), "{name}");
 
     let on = |device| testing::trained_on(device, &family, &given, problem, rows, 2)["loss"];
-    let (here, there) = (on(&Device::cpu()), on(gpu));
+    let here = on(&Device::cpu());
+    let there = on(gpu);
     assert!((there / here - 1.0).abs() < 1e-3, "{name} {settings:?}: {there} against {here}");
 }
 
@@ -50,7 +53,8 @@ fn check<A: Architecture + Copy>(
 fn every_network_learns_on_a_gpu_what_it_learns_on_the_cpu() {
     let Some(gpu) = card() else { return };
     let size = ImageSize { height: 6, width: 6, channels: 1 };
-    let (images, sequences) = (synthetic::images(1, 40, size, 2), synthetic::categories(1, 40, 3));
+    let images = synthetic::images(1, 40, size, 2);
+    let sequences = synthetic::categories(1, 40, 3);
     check(&gpu, Linear, &[], &sequences);
     check(&gpu, Mlp, &[("dropout", 0.2.into())], &sequences);
     check(&gpu, Cnn, &[], &images);

@@ -19,7 +19,8 @@ pub(super) fn partition(blobs: &dyn Store, digest: Digest) -> Option<Partition> 
     let (kind, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
     let (width, rest) = rest.split_first_chunk()?;
     let (rows, rest) = rest.split_first_chunk()?;
-    let (width, rows) = (u32::from_le_bytes(*width) as usize, u64::from_le_bytes(*rows) as usize);
+    let width = u32::from_le_bytes(*width) as usize;
+    let rows = u64::from_le_bytes(*rows) as usize;
     let (targets, features) = rest.as_chunks().0.split_at_checked(rows)?;
     let floats = |all: &[[u8; 4]]| all.iter().copied().map(f32::from_le_bytes).collect();
     let target = match u16::from_le_bytes(*kind) {

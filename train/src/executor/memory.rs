@@ -98,8 +98,9 @@ impl Memory {
         let digest = blob.digest;
         let mut held = self.held();
         let hold = loop {
-            let known = held.rows.get(&digest).cloned();
-            if let Some(rows) = known.filter(|_| held.units.reuse(&digest)) {
+            if let Some(rows) = held.rows.get(&digest).cloned()
+                && held.units.reuse(&digest)
+            {
                 return Ok(Rows { rows, _use: Some(Use { memory: Arc::clone(self), digest }) });
             }
             if held.being_read.insert(digest) {

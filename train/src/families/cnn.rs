@@ -98,7 +98,8 @@ impl Architecture for Cnn {
         let settings = Settings(config);
         let (mut channels, mut height, mut width) = image_of(&problem.inputs, self.name())?;
         let kernel = [settings.count("kernel")?; 2];
-        let (has_norm, activation) = (settings.flag("batch_norm")?, settings.activation()?);
+        let has_norm = settings.flag("batch_norm")?;
+        let activation = settings.activation()?;
         let pooling = if settings.word("pooling")? == "max" { Pooling::Max } else { Pooling::Mean };
         let mut block = |out: usize| {
             let convolution =

@@ -80,7 +80,8 @@ impl Perceptron {
         device: &Device,
     ) -> Result<Self, UnitError> {
         let settings = Settings(config);
-        let (embedding, dropout) = (settings.count("embedding")?, settings.number("dropout")?);
+        let embedding = settings.count("embedding")?;
+        let dropout = settings.number("dropout")?;
         let inputs = InputLayer::new(inputs, embedding, device).with_dropout(dropout);
         let widths = [&[features + inputs.width()], &*settings.counts("hidden")?, &[outputs]];
         let activation = settings.activation()?;

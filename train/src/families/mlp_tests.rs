@@ -100,7 +100,8 @@ fn images_are_told_apart() {
 #[test]
 fn predictions_of_classes_are_probabilities() {
     let (problem, whole) = synthetic::classification(1, 30, 4, 3);
-    let (config, device) = (config(&[8], "gelu"), crate::Device::cpu());
+    let config = config(&[8], "gelu");
+    let device = crate::Device::cpu();
     let progress = Progress::default();
     let unit = Unit::first(&config, &problem, Seed::of_study(5), &device, &progress);
     let shares = Neural(Mlp).predict(&unit, &whole).unwrap();

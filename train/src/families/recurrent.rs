@@ -72,7 +72,8 @@ impl Architecture for Recurrent {
     ) -> Result<Reader, UnitError> {
         let settings = Settings(config);
         let steps = steps_of(&problem.inputs, self.name())?;
-        let (units, dropout) = (settings.count("units")?, settings.number("dropout")?);
+        let units = settings.count("units")?;
+        let dropout = settings.number("dropout")?;
         let cell = if settings.word("cell")? == "lstm" { Cell::Lstm } else { Cell::Gru };
         let step = Inputs { steps: 1, ..problem.inputs.clone() };
         let inputs = InputLayer::new(&step, settings.count("embedding")?, device);

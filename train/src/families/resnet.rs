@@ -80,7 +80,8 @@ impl Architecture for Resnet {
     fn inner_values(&self, config: &Config, problem: &Problem) -> Option<usize> {
         let settings = Settings(config);
         let (_, height, width) = image_of(&problem.inputs, self.name()).ok()?;
-        let (depth, channels) = (settings.count("depth").ok()?, settings.count("width").ok()?);
+        let depth = settings.count("depth").ok()?;
+        let channels = settings.count("width").ok()?;
         // Each stage has twice the channels of the one before, and a quarter of its pixels.
         let of_stage =
             |stage| (2 * depth + 1) * (channels * height * width).div_ceil(1usize << stage);
@@ -95,7 +96,8 @@ impl Architecture for Resnet {
     ) -> Result<Residual, UnitError> {
         let settings = Settings(config);
         let (channels, _, _) = image_of(&problem.inputs, self.name())?;
-        let (depth, width) = (settings.count("depth")?, settings.count("width")?);
+        let depth = settings.count("depth")?;
+        let width = settings.count("width")?;
         let entry = Convolution::new([channels, width], 3, 1, device);
         let mut before = width;
         let blocks = (0..STAGES * depth).map(|at| {

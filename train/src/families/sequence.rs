@@ -13,7 +13,8 @@ const LAYERS: &str = "Number of stacked recurrent or transformer layers.";
 /// The hyperparameters of all sequence networks.
 pub(crate) fn parameters() -> Vec<Parameter> {
     let one_of = |values: &[i64]| Domain::of(values.iter().copied().map(Value::Int).collect());
-    let (units, layers) = (Accepts::Int { low: 1, high: 4096 }, Accepts::Int { low: 1, high: 64 });
+    let units = Accepts::Int { low: 1, high: 4096 };
+    let layers = Accepts::Int { low: 1, high: 64 };
     let mut parameters = Mlp.parameters();
     parameters.extend([
         Parameter::new("units", units, 64, UNITS).searched(one_of(&[32, 64, 128])).shaping(),

@@ -88,7 +88,8 @@ impl Architecture for Transformer {
     ) -> Result<Encoder, UnitError> {
         let settings = Settings(config);
         let steps = steps_of(&problem.inputs, self.name())?;
-        let (units, heads) = (settings.count("units")?, settings.count("heads")?);
+        let units = settings.count("units")?;
+        let heads = settings.count("heads")?;
         if units % heads != 0 {
             return Err(UnitError::BadConfig {
                 parameter: "heads".to_owned(),

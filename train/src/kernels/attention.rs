@@ -60,7 +60,8 @@ impl Heads {
         let Self { steps, units, .. } = self;
         let mut context = vec![0.0; values.len()];
         let mut all = Vec::with_capacity(values.len() / self.width * steps);
-        let (mut weights, mut scratch) = (vec![0.0; steps * steps], vec![0.0; 2 * steps]);
+        let mut weights = vec![0.0; steps * steps];
+        let mut scratch = vec![0.0; 2 * steps];
         for start in self.starts() {
             let [queries, keys, values] = [queries, keys, values].map(|it| self.head(it, start));
             multiply(keys, queries.turned(), &mut weights, steps, false);
@@ -76,7 +77,8 @@ impl Heads {
         let Self { steps, units, .. } = self;
         let [mut of_queries, mut of_keys, mut of_values] =
             pass.inputs.map(|it| vec![0.0; it.len()]);
-        let (mut of_scores, mut scratch) = (vec![0.0; steps * steps], vec![0.0; steps]);
+        let mut of_scores = vec![0.0; steps * steps];
+        let mut scratch = vec![0.0; steps];
         for (start, weights) in self.starts().zip(weights.chunks_exact(steps * steps)) {
             let [queries, keys, values] = pass.inputs.map(|it| self.head(it, start));
             let gradient = self.head(&pass.gradient, start);
@@ -106,18 +108,24 @@ fn softmax_columns(scores: &mut [f32], scale: f32, scratch: &mut [f32]) {
                 }
             }
             for row in scores.chunks_exact_mut(columns) {
-                row.iter_mut()
-                    .zip(&*largest)
-                    .for_each(|(it, largest)| *it = (*it - largest) * scale);
+                for (it, largest) in row.iter_mut().zip(&*largest) {
+                    *it = (*it - largest) * scale;
+                }
             }
             // Weights below e⁻³⁰ change no sum, and their products would be slow subnormals.
-            scores.iter_mut().for_each(|it| *it = if *it < -30.0 { 0.0 } else { exp(*it) });
+            for it in scores.iter_mut() {
+                *it = if *it < -30.0 { 0.0 } else { exp(*it) };
+            }
             for row in scores.chunks_exact(columns) {
                 add(sums, row);
             }
-            sums.iter_mut().for_each(|sum| *sum = 1.0 / *sum);
+            for sum in sums.iter_mut() {
+                *sum = 1.0 / *sum;
+            }
             for row in scores.chunks_exact_mut(columns) {
-                row.iter_mut().zip(&*sums).for_each(|(weight, share)| *weight *= share);
+                for (weight, share) in row.iter_mut().zip(&*sums) {
+                    *weight *= share;
+                }
             }
         },
     );

@@ -51,7 +51,8 @@ pub(super) fn assert_same<const D: usize, const E: usize>(
         module.visit(&mut all);
         (output.dims(), all.1)
     };
-    let ((shape, found), (expected_shape, expected)) = (results(found()), results(expected()));
+    let (shape, found) = results(found());
+    let (expected_shape, expected) = results(expected());
     assert_eq!((shape, found.len()), (expected_shape, expected.len()));
     for (found, expected) in found.iter().zip(&expected) {
         assert_near(found, expected);

@@ -37,13 +37,15 @@ fn affine<const D: usize>(
     bias: Tensor<1>,
     rectifies: bool,
 ) -> Tensor<D> {
-    let ([inputs, outputs], mut shape) = (weight.dims(), input.dims());
+    let [inputs, outputs] = weight.dims();
+    let mut shape = input.dims();
     shape[D - 1] = outputs;
     let rows = (BLOCK / outputs).max(MIN_ROWS);
     let backward = move |pass: Pass<'_, 3>| {
         let Pass { inputs: [input, weight, _], output, mut gradient, needed } = pass;
         let mut of_input = vec![0.0; if needed[0] { input.len() } else { 0 }];
-        let (mut of_weight, mut of_bias) = (vec![0.0; weight.len()], vec![0.0; outputs]);
+        let mut of_weight = vec![0.0; weight.len()];
+        let mut of_bias = vec![0.0; outputs];
         let blocks = gradient.chunks_mut(rows * outputs).zip(input.chunks(rows * inputs));
         for (at, (gradient, input)) in blocks.enumerate() {
             if rectifies {
@@ -69,7 +71,9 @@ fn affine<const D: usize>(
         let mut output = Vec::with_capacity(input.len() / inputs * outputs);
         for input in input.chunks(rows * inputs) {
             let start = output.len();
-            (0..input.len() / inputs).for_each(|_| output.extend_from_slice(bias));
+            for _ in 0..input.len() / inputs {
+                output.extend_from_slice(bias);
+            }
             let block = &mut output[start..];
             multiply(
                 Matrix::new(input, inputs),
@@ -96,7 +100,8 @@ mod tests {
         // The last shape takes two blocks.
         for [rows, inputs, outputs] in [[1, 1, 1], [5, 7, 3], [130, 3, 300]] {
             for activation in [None, Some(Activation::Relu), Some(Activation::Tanh)] {
-                let (input, layer) = (drawn(1, [2, rows, inputs]), linear(2, inputs, outputs));
+                let input = drawn(1, [2, rows, inputs]);
+                let layer = linear(2, inputs, outputs);
                 let expected = || {
                     let output = layer.forward(input.clone());
                     activation.map_or(output.clone(), |it| it.forward(output))

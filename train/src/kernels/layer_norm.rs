@@ -25,8 +25,10 @@ pub(crate) fn layer_norm<const D: usize>(norm: &LayerNorm, input: Tensor<D>) -> 
 
 /// The output, and each row's mean and inverse standard deviation.
 fn forward(input: &[f32], gamma: &[f32], beta: &[f32]) -> (Vec<f32>, Vec<[f32; 2]>) {
-    let (width, share) = (gamma.len(), 1.0 / gamma.len() as f32);
-    let (mut output, mut moments) = (input.to_vec(), vec![[0.0; 2]; input.len() / width]);
+    let width = gamma.len();
+    let share = 1.0 / gamma.len() as f32;
+    let mut output = input.to_vec();
+    let mut moments = vec![[0.0; 2]; input.len() / width];
     vectorized(
         #[inline(always)]
         || {
@@ -46,8 +48,10 @@ fn forward(input: &[f32], gamma: &[f32], beta: &[f32]) -> (Vec<f32>, Vec<[f32; 2
 
 fn backward(pass: Pass<'_, 3>, moments: &[[f32; 2]]) -> [Vec<f32>; 3] {
     let Pass { inputs: [input, gamma, _], mut gradient, .. } = pass;
-    let (width, share) = (gamma.len(), 1.0 / gamma.len() as f32);
-    let (mut of_gamma, mut of_beta) = (vec![0.0; width], vec![0.0; width]);
+    let width = gamma.len();
+    let share = 1.0 / gamma.len() as f32;
+    let mut of_gamma = vec![0.0; width];
+    let mut of_beta = vec![0.0; width];
     vectorized(
         #[inline(always)]
         || {

@@ -81,17 +81,21 @@ impl Layers {
         let layer = |at| {
             let paths = ["weight", "bias"].map(|name| format!("layers.{at}.{name}"));
             let numbers = |data: TensorData| data.try_into_vec().map_err(UnitError::device);
-            let (weight, bias) = (numbers(take(&paths[0])?)?, numbers(take(&paths[1])?)?);
+            let weight = numbers(take(&paths[0])?)?;
+            let bias = numbers(take(&paths[1])?)?;
             Ok::<_, UnitError>(Layer { paths, of_weight: vec![0.0; weight.len()], weight, bias })
         };
         let layers = (0..network.layers.len()).map(layer).collect::<Result<_, _>>()?;
         let embedding = weights.remove(EMBEDDING).map(|table| {
-            let (width, inputs) = (table.shape()[1], &network.inputs);
+            let width = table.shape()[1];
+            let inputs = &network.inputs;
             let rows: Vec<f32> = table.try_into_vec().map_err(UnitError::device)?;
-            let (starts, slopes) = (inputs.starts.clone(), vec![0.0; rows.len()]);
+            let starts = inputs.starts.clone();
+            let slopes = vec![0.0; rows.len()];
             Ok::<_, UnitError>(Embedding { starts, dropout: inputs.dropout, width, rows, slopes })
         });
-        let (activation, dropout) = (network.activation, network.dropout);
+        let activation = network.activation;
+        let dropout = network.dropout;
         Ok(Self { embedding: embedding.transpose()?, layers, activation, dropout })
     }
 
@@ -99,7 +103,8 @@ impl Layers {
     pub(crate) fn into_weights(self) -> Tensors {
         let mut weights = Tensors::new();
         for Layer { paths: [weight_path, bias_path], weight, bias, .. } in self.layers {
-            let (inputs, outputs) = (weight.len() / bias.len(), bias.len());
+            let inputs = weight.len() / bias.len();
+            let outputs = bias.len();
             weights.insert(weight_path, TensorData::new(weight, [inputs, outputs]));
             weights.insert(bias_path, TensorData::new(bias, [outputs]));
         }
@@ -113,7 +118,8 @@ impl Layers {
     /// The forward pass.
     pub(crate) fn pass(&self, examples: Gathered, mode: &mut Mode) -> Passed {
         let Gathered { rows, numbers, categories, pixels } = examples;
-        let (mut embedded, mut of_categories) = (Embedded::default(), Vec::new());
+        let mut embedded = Embedded::default();
+        let mut of_categories = Vec::new();
         if let Some(embedding) = &self.embedding {
             (of_categories, embedded) = embedding.pass(&categories, mode);
             embedded.before = numbers.len() / rows;
@@ -121,7 +127,8 @@ impl Layers {
         let mut values = vec![side_by_side([numbers, of_categories, pixels], rows)];
         let mut slopes = Vec::new();
         for (at, layer) in self.layers.iter().enumerate() {
-            let (given, outputs) = (&values[at], layer.bias.len());
+            let given = &values[at];
+            let outputs = layer.bias.len();
             let mut answers = layer.bias.repeat(rows);
             let given = Matrix::new(given, given.len() / rows);
             multiply(given, Matrix::new(&layer.weight, outputs), &mut answers, outputs, true);
@@ -151,9 +158,10 @@ impl Layers {
         values.pop();
         let mut gradients = Vec::with_capacity(self.layers.len());
         for (layer, given) in self.layers.iter_mut().zip(values).rev() {
-            let (inputs, outputs) = (given.len() / rows, layer.bias.len());
-            let (turned, by_answer) =
-                (Matrix::new(&given, inputs).turned(), Matrix::new(&slope, outputs));
+            let inputs = given.len() / rows;
+            let outputs = layer.bias.len();
+            let turned = Matrix::new(&given, inputs).turned();
+            let by_answer = Matrix::new(&slope, outputs);
             multiply(turned, by_answer, &mut layer.of_weight, outputs, false);
             gradients.push(column_sums(&slope, outputs));
             if let Some(of_activation) = slopes.pop() {
@@ -165,11 +173,12 @@ impl Layers {
             }
         }
         if let (Some(embedding), Some(first)) = (&mut self.embedding, self.layers.first()) {
-            let (inputs, outputs) = (embedding.starts.len() * embedding.width, first.bias.len());
+            let inputs = embedding.starts.len() * embedding.width;
+            let outputs = first.bias.len();
             let weight = &first.weight[embedded.before * outputs..][..inputs * outputs];
             let mut of_inputs = vec![0.0; rows * inputs];
-            let (slope, weight) =
-                (Matrix::new(&slope, outputs), Matrix::new(weight, outputs).turned());
+            let slope = Matrix::new(&slope, outputs);
+            let weight = Matrix::new(weight, outputs).turned();
             multiply(slope, weight, &mut of_inputs, inputs, false);
             embedding.add_slopes(&embedded, &of_inputs);
         }
@@ -219,9 +228,15 @@ impl Embedding {
             let slopes = sums.zip(&slopes[here.clone()]);
             match &embedded.factors {
                 Some(factors) => {
-                    slopes.zip(&factors[here]).for_each(|((sum, it), factor)| *sum += it * factor);
+                    for ((sum, it), factor) in slopes.zip(&factors[here]) {
+                        *sum += it * factor;
+                    }
                 }
-                None => slopes.for_each(|(sum, it)| *sum += it),
+                None => {
+                    for (sum, it) in slopes {
+                        *sum += it;
+                    }
+                }
             }
         }
     }
@@ -250,5 +265,7 @@ fn side_by_side<const N: usize>(parts: [Vec<f32>; N], rows: usize) -> Vec<f32> {
 }
 
 fn scale(values: &mut [f32], factors: &[f32]) {
-    values.iter_mut().zip(factors).for_each(|(value, factor)| *value *= factor);
+    for (value, factor) in values.iter_mut().zip(factors) {
+        *value *= factor;
+    }
 }

@@ -60,7 +60,8 @@ pub(crate) fn multiply(
     adds: bool,
 ) {
     assert_eq!(left.columns, right.rows, "matrices without a product");
-    let (rows, columns) = (left.rows, right.columns);
+    let rows = left.rows;
+    let columns = right.columns;
     assert!(left.span() <= left.numbers.len() && right.span() <= right.numbers.len());
     assert!(columns <= step && span(rows, columns, [step, 1]) <= to.len());
     let [[left_row, left_column], [right_row, right_column], [step, _]] =
@@ -99,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_product_goes_where_it_should() {
-        let (left, right) = ([1.0, 2.0, 3.0, 4.0, 5.0, 6.0], [1.0, 0.0, 2.0, 1.0, 0.0, 3.0]);
+        let left = [1.0, 2.0, 3.0, 4.0, 5.0, 6.0];
+        let right = [1.0, 0.0, 2.0, 1.0, 0.0, 3.0];
         let mut to = [9.0; 7];
         multiply(Matrix::new(&left, 3), Matrix::new(&right, 2), &mut to, 4, false);
         assert_eq!(to, [5.0, 11.0, 9.0, 9.0, 14.0, 23.0, 9.0]);

@@ -41,7 +41,8 @@ impl Cell {
         let Some((input_bias, recurrent_bias)) = biases.filter(|_| is_on_cpu(&sequence)) else {
             return self.unrolled(layers, sequence);
         };
-        let ([steps, rows, inputs], [units, _]) = (sequence.dims(), recurrent.weight.dims());
+        let [steps, rows, inputs] = sequence.dims();
+        let [units, _] = recurrent.weight.dims();
         let layer = Layer { cell: self, rows, inputs, units };
         let operands = [
             sequence.into(),
@@ -63,7 +64,8 @@ impl Cell {
         let mut cell = hidden.clone();
         let gate = |gates: &Tensor<2>, at: usize| gates.clone().narrow(1, at * units, units);
         let step = |step| {
-            let (input, recurrent) = (input.forward(step), recurrent.forward(hidden.clone()));
+            let input = input.forward(step);
+            let recurrent = recurrent.forward(hidden.clone());
             let sum = input.clone() + recurrent.clone();
             let [first, second] = [0, 1].map(|at| activation::sigmoid(gate(&sum, at)));
             hidden = match self {
@@ -112,10 +114,13 @@ impl Layer {
     fn forward(self, operands: [&[f32]; 5]) -> (Vec<f32>, Vec<Step>) {
         let [sequence, input_weight, input_bias, weight, bias] = operands;
         let Self { cell, rows, inputs, units } = self;
-        let (width, size) = (bias.len(), rows * units);
-        let (input_weight, weight) = (Matrix::new(input_weight, width), Matrix::new(weight, width));
+        let width = bias.len();
+        let size = rows * units;
+        let input_weight = Matrix::new(input_weight, width);
+        let weight = Matrix::new(weight, width);
         let mut hidden = Vec::with_capacity(sequence.len() / inputs * units);
-        let (mut state, mut saved) = (vec![0.0; size], Vec::<Step>::new());
+        let mut state = vec![0.0; size];
+        let mut saved = Vec::<Step>::new();
         let mut recurrent = vec![0.0; rows * width];
         for input in sequence.chunks_exact(rows * inputs) {
             let mut gates = input_bias.repeat(rows);
@@ -148,7 +153,8 @@ impl Layer {
         let Pass { inputs: [sequence, input_weight, _, weight, bias], output, gradient, needed } =
             pass;
         let Self { cell, rows, inputs, units } = self;
-        let (width, size) = (bias.len(), rows * units);
+        let width = bias.len();
+        let size = rows * units;
         let mut of_sequence = vec![0.0; if needed[0] { sequence.len() } else { 0 }];
         let [mut of_input_weight, mut of_input_bias, mut of_weight, mut of_bias] =
             [input_weight, bias, weight, bias].map(|it| vec![0.0; it.len()]);
@@ -173,9 +179,10 @@ impl Layer {
                         of_rows.zip(step.gates.chunks_exact(width)).enumerate()
                     {
                         let here = row * units..(row + 1) * units;
-                        let (inner, before) = (&step.inner[here.clone()], &before[here.clone()]);
-                        let (of_hidden, of_cell) =
-                            (&mut of_hidden[here.clone()], &mut of_cell[here]);
+                        let inner = &step.inner[here.clone()];
+                        let before = &before[here.clone()];
+                        let of_hidden = &mut of_hidden[here.clone()];
+                        let of_cell = &mut of_cell[here];
                         match cell {
                             Cell::Gru => gru_gradient(gates, inner, before, of_hidden, to),
                             Cell::Lstm => {
@@ -196,7 +203,9 @@ impl Layer {
             if cell == Cell::Gru {
                 // The candidate's recurrent term passed through the reset gate.
                 for (to, gates) in of_gates.chunks_exact_mut(width).zip(step.gates.chunks(width)) {
-                    to[2 * units..].iter_mut().zip(gates).for_each(|(to, reset)| *to *= reset);
+                    for (to, reset) in to[2 * units..].iter_mut().zip(gates) {
+                        *to *= reset;
+                    }
                 }
                 add_rows(&mut of_bias, &of_gates);
             }
@@ -229,11 +238,17 @@ fn split<const N: usize>(gates: &[f32], units: usize) -> [&[f32]; N] {
 fn gru(gates: &mut [f32], recurrent: &[f32], term: &mut [f32], hidden: &mut [f32]) {
     let units = hidden.len();
     let (gates, new) = gates.split_at_mut(2 * units);
-    gates.iter_mut().zip(recurrent).for_each(|(gate, it)| *gate = sigmoid(*gate + it));
+    for (gate, it) in gates.iter_mut().zip(recurrent) {
+        *gate = sigmoid(*gate + it);
+    }
     term.copy_from_slice(&recurrent[2 * units..]);
     let (reset, update) = gates.split_at(units);
-    new.iter_mut().zip(reset).zip(&*term).for_each(|((new, reset), term)| *new += reset * term);
-    new.iter_mut().for_each(|new| *new = tanh(*new));
+    for ((new, reset), term) in new.iter_mut().zip(reset).zip(&*term) {
+        *new += reset * term;
+    }
+    for new in new.iter_mut() {
+        *new = tanh(*new);
+    }
     for ((hidden, new), update) in hidden.iter_mut().zip(&*new).zip(update) {
         *hidden = new + update * (*hidden - new);
     }
@@ -245,15 +260,23 @@ fn lstm(gates: &mut [f32], recurrent: &[f32], cell: &mut [f32], hidden: &mut [f3
     let units = hidden.len();
     add(gates, recurrent);
     let (gates, new) = gates.split_at_mut(3 * units);
-    gates[2 * units..].iter_mut().for_each(|forget| *forget += FORGET_BIAS);
-    gates.iter_mut().for_each(|gate| *gate = sigmoid(*gate));
-    new.iter_mut().for_each(|new| *new = tanh(*new));
+    for forget in gates[2 * units..].iter_mut() {
+        *forget += FORGET_BIAS;
+    }
+    for gate in gates.iter_mut() {
+        *gate = sigmoid(*gate);
+    }
+    for new in new.iter_mut() {
+        *new = tanh(*new);
+    }
     let [input, output, forget] = split(gates, units);
     for ((cell, forget), (input, new)) in cell.iter_mut().zip(forget).zip(input.iter().zip(&*new)) {
         *cell = forget * *cell + input * new;
     }
     hidden.copy_from_slice(cell);
-    hidden.iter_mut().zip(output).for_each(|(hidden, output)| *hidden = output * tanh(*hidden));
+    for (hidden, output) in hidden.iter_mut().zip(output) {
+        *hidden = output * tanh(*hidden);
+    }
 }
 
 /// Writes the gradients of the gates before their activations. `of_hidden` becomes the part of the
@@ -267,13 +290,17 @@ fn gru_gradient(
     to: &mut [f32],
 ) {
     let units = of_hidden.len();
-    let ([reset, update, new], term, before) =
-        (split(gates, units), &term[..units], &before[..units]);
+    let [reset, update, new] = split(gates, units);
+    let term = &term[..units];
+    let before = &before[..units];
     let (of_reset, to) = to.split_at_mut(units);
     let (of_update, to) = to.split_at_mut(units);
     let of_new = &mut to[..units];
     for at in 0..units {
-        let (dh, reset, update, new) = (of_hidden[at], reset[at], update[at], new[at]);
+        let dh = of_hidden[at];
+        let reset = reset[at];
+        let update = update[at];
+        let new = new[at];
         let dn = dh * (1.0 - update) * (1.0 - new * new);
         of_new[at] = dn;
         of_update[at] = dh * (before[at] - new) * update * (1.0 - update);
@@ -294,14 +321,20 @@ fn lstm_gradient(
 ) {
     let units = of_hidden.len();
     let [input, output, forget, new] = split(gates, units);
-    let (cell, before, of_cell) = (&cell[..units], &before[..units], &mut of_cell[..units]);
+    let cell = &cell[..units];
+    let before = &before[..units];
+    let of_cell = &mut of_cell[..units];
     let (of_input, to) = to.split_at_mut(units);
     let (of_output, to) = to.split_at_mut(units);
     let (of_forget, to) = to.split_at_mut(units);
     let of_new = &mut to[..units];
     for at in 0..units {
-        let (input, output, forget, new) = (input[at], output[at], forget[at], new[at]);
-        let (dh, squashed) = (of_hidden[at], tanh(cell[at]));
+        let input = input[at];
+        let output = output[at];
+        let forget = forget[at];
+        let new = new[at];
+        let dh = of_hidden[at];
+        let squashed = tanh(cell[at]);
         let dc = of_cell[at] + dh * output * (1.0 - squashed * squashed);
         of_input[at] = dc * new * input * (1.0 - input);
         of_output[at] = dh * squashed * output * (1.0 - output);
@@ -320,7 +353,8 @@ mod tests {
     fn outputs_and_gradients_are_those_of_burn() {
         for cell in [Cell::Gru, Cell::Lstm] {
             for [steps, rows, inputs, units] in [[2, 1, 1, 1], [7, 5, 3, 4], [12, 9, 1, 37]] {
-                let (sequence, width) = (drawn(1, [steps, rows, inputs]), cell.gates() * units);
+                let sequence = drawn(1, [steps, rows, inputs]);
+                let width = cell.gates() * units;
                 let module = [linear(2, inputs, width), linear(3, units, width)];
                 let found = || cell.run(module.each_ref(), sequence.clone());
                 let expected = || cell.unrolled(module.each_ref(), sequence.clone());

@@ -29,7 +29,8 @@ impl Sparse {
     /// multiplies.
     #[inline(always)]
     pub(crate) fn set_row(&mut self, row: usize, values: impl Iterator<Item = (u32, f32)>) {
-        let (terms, mut length) = (&mut self.terms[row * self.capacity..][..self.capacity], 0);
+        let terms = &mut self.terms[row * self.capacity..][..self.capacity];
+        let mut length = 0;
         for (offset, value) in values {
             // No branch: zeros are unpredictable.
             terms[length] = Term { offset, value };
@@ -91,7 +92,8 @@ impl<'a> Product<'a> {
     /// Computes `VECTORS` vectors of each row, in registers; returns how many columns that is.
     #[inline(always)]
     fn columns<S: Simd, const VECTORS: usize>(&mut self, simd: S, first: usize) -> usize {
-        let (width, dense) = (VECTORS * S::F32_LANES, &self.dense[first..]);
+        let width = VECTORS * S::F32_LANES;
+        let dense = &self.dense[first..];
         for (start, terms) in self.rows() {
             let output = &mut self.output[start + first..][..width];
             let mut sums = [simd.splat_f32s(0.0); VECTORS];
@@ -114,7 +116,8 @@ impl<'a> Product<'a> {
     /// The same for the last columns, which fill no vector.
     #[inline(always)]
     fn rest<S: Simd>(&mut self, simd: S, first: usize) -> usize {
-        let (width, dense) = (self.width - first, &self.dense[first..]);
+        let width = self.width - first;
+        let dense = &self.dense[first..];
         for (start, terms) in self.rows() {
             let output = &mut self.output[start + first..][..width];
             let mut sum = simd.partial_load_f32s(output);

@@ -21,7 +21,9 @@ pub(crate) fn at_least(buffer: &mut Vec<f32>, length: usize) -> &mut [f32] {
 /// Adds `values` to `sums`.
 #[inline(always)]
 pub(crate) fn add(sums: &mut [f32], values: &[f32]) {
-    sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
+    for (sum, value) in sums.iter_mut().zip(values) {
+        *sum += value;
+    }
 }
 
 /// Adds each row of a row-major matrix to `sums`.

@@ -26,7 +26,8 @@ impl Gathered {
         inputs: &Inputs,
         examples: &[usize],
     ) -> Result<Self, UnitError> {
-        let (width, rows) = (partition.width(), examples.len());
+        let width = partition.width();
+        let rows = examples.len();
         let steps = rows * partition.steps();
         let mut numbers = Vec::with_capacity(steps * width.numbers);
         if width.numbers > 0 {
@@ -73,7 +74,8 @@ impl Batch {
     ) -> Result<Self, UnitError> {
         let Gathered { rows, numbers, categories, pixels } =
             Gathered::of(partition, inputs, examples)?;
-        let (width, steps) = (partition.width(), partition.steps());
+        let width = partition.width();
+        let steps = partition.steps();
         let numbers = (width.numbers > 0).then(|| {
             let shape = [rows, steps * width.numbers];
             Tensor::from_data(TensorData::new(numbers, shape), device)
@@ -96,7 +98,9 @@ impl Batch {
         fn all<const D: usize, K: Basic>(parts: Vec<Tensor<D, K>>) -> Option<Tensor<D, K>> {
             (!parts.is_empty()).then(|| Tensor::cat(parts, 0))
         }
-        let (mut numbers, mut categories, mut images) = (Vec::new(), Vec::new(), Vec::new());
+        let mut numbers = Vec::new();
+        let mut categories = Vec::new();
+        let mut images = Vec::new();
         for batch in batches {
             numbers.extend(batch.numbers);
             categories.extend(batch.categories);

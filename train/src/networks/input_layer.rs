@@ -28,7 +28,8 @@ pub struct InputLayer {
 impl InputLayer {
     /// A layer for the inputs of a problem. `embedding` is the embedding dimension, at least 1.
     pub fn new(inputs: &Inputs, embedding: usize, device: &Device) -> Self {
-        let (step, steps) = (inputs.width(), inputs.steps.max(1) as usize);
+        let step = inputs.width();
+        let steps = inputs.steps.max(1) as usize;
         let mut classes = 0;
         let starts = inputs.categories.iter().map(|column| {
             classes += i64::from(column.classes);

@@ -155,7 +155,8 @@ impl ModuleMapper for Load {
 
     fn map_float<const D: usize>(&mut self, param: Param<Tensor<D>>) -> Param<Tensor<D>> {
         let Some(data) = self.values.remove(&self.path.join()) else { return param };
-        let (id, device) = (param.id, param.lazy_device());
+        let id = param.id;
+        let device = param.lazy_device();
         param.transform_for_load(Tensor::from_data(data, &device), id)
     }
 }

@@ -34,7 +34,9 @@ impl Criterion {
     pub(crate) fn balance(&mut self, target: &Target, width: usize) {
         let Target::Classes(classes) = target else { return };
         let mut counts = vec![0u32; width];
-        classes.iter().for_each(|class| counts[*class as usize] += 1);
+        for class in classes.iter() {
+            counts[*class as usize] += 1;
+        }
         let there = counts.iter().filter(|count| **count > 0).count();
         let weight = |count: &u32| classes.len() as f32 / (there as f32 * (*count).max(1) as f32);
         self.weights = counts.iter().map(weight).collect();
@@ -79,7 +81,9 @@ impl Criterion {
             let loss = softmax(row) - (1.0 - smoothing) * score - smoothing * alike;
             total += f64::from(weight) * loss;
             row[class] -= 1.0 - self.smoothing;
-            row.iter_mut().for_each(|value| *value = (*value - spread) * (share * weight));
+            for value in row.iter_mut() {
+                *value = (*value - spread) * (share * weight);
+            }
         }
         Loss { total, slope }
     }
@@ -111,10 +115,14 @@ pub(crate) fn to_answers(outputs: &mut [f32], task: &Task) {
 /// Turns logits into probabilities in place, and returns their log-sum-exp.
 pub(crate) fn softmax(scores: &mut [f32]) -> f64 {
     let largest = scores.iter().copied().fold(f32::NEG_INFINITY, f32::max);
-    scores.iter_mut().for_each(|score| *score = exp(*score - largest));
+    for score in scores.iter_mut() {
+        *score = exp(*score - largest);
+    }
     let sum: f64 = scores.iter().map(|score| f64::from(*score)).sum();
     let scale = (1.0 / sum) as f32;
-    scores.iter_mut().for_each(|score| *score *= scale);
+    for score in scores.iter_mut() {
+        *score *= scale;
+    }
     f64::from(largest) + libm::log(sum)
 }
 
@@ -136,7 +144,8 @@ mod tests {
         let slope = loss(outputs).slope;
         let step = 1e-2f32;
         let error = |at: usize| {
-            let (mut up, mut down) = (outputs.to_vec(), outputs.to_vec());
+            let mut up = outputs.to_vec();
+            let mut down = outputs.to_vec();
             up[at] += step;
             down[at] -= step;
             let quotient = (mean(&up) - mean(&down)) / f64::from(2.0 * step);

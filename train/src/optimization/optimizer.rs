@@ -123,7 +123,8 @@ impl Optimizer {
             Some(clip) => shortening(squares(&network, &gradients)?, clip),
             None => 1.0,
         };
-        let (path, remembered) = (Path::default(), &mut self.kept);
+        let path = Path::default();
+        let remembered = &mut self.kept;
         let mut walk = Walk { path, gradients, manner, factor, remembered, failure: None };
         let network = network.map(&mut walk);
         walk.failure.map_or(Ok(network), Err)
@@ -139,7 +140,10 @@ impl Optimizer {
         let factor = manner.clip.map_or(1.0, |clip| {
             shortening(parameters.iter().map(|it| square(it.gradient)).sum(), clip)
         });
-        parameters.iter_mut().try_for_each(|it| self.kept.change(it, &manner, factor))
+        for parameter in &mut parameters {
+            self.kept.change(parameter, &manner, factor)?;
+        }
+        Ok(())
     }
 
     fn next_step(&mut self, share: f64) -> Manner {
@@ -172,9 +176,12 @@ impl Kept {
     ) -> Result<(), UnitError> {
         let Changing { path, weight, gradient } = changing;
         if factor < 1.0 {
-            gradient.iter_mut().for_each(|value| *value *= factor);
+            for value in gradient.iter_mut() {
+                *value *= factor;
+            }
         }
-        let (first, second) = (moment(&mut self.first, path)?, moment(&mut self.second, path)?);
+        let first = moment(&mut self.first, path)?;
+        let second = moment(&mut self.second, path)?;
         manner.step.apply(weight, gradient, first, second);
         if let Some(kept) = manner.kept {
             let averages = moment(&mut self.averages, path)?;
@@ -265,7 +272,8 @@ impl ModuleMapper for Walk<'_> {
     }
 
     fn map_float<const D: usize>(&mut self, param: Param<Tensor<D>>) -> Param<Tensor<D>> {
-        let (device, shape) = (param.device(), param.shape());
+        let device = param.device();
+        let shape = param.shape();
         let gradient = match param.grad_remove(&mut self.gradients) {
             Some(gradient) => gradient,
             // A parameter that did not affect the loss has no gradient.

@@ -38,7 +38,8 @@ impl Recipe {
         let rates = Domain::Float { low: 1e-4, high: 3e-2, scale: Scale::Log, points: Some(6) };
         let sizes = Domain::of([16, 32, 64, 128].map(Value::Int).into());
         let float = |low, high| Accepts::Float { low, high, open: false };
-        let (rate, fraction) = (float(SINGLE_MIN, SINGLE_MAX), float(0.0, ALMOST_ONE));
+        let rate = float(SINGLE_MIN, SINGLE_MAX);
+        let fraction = float(0.0, ALMOST_ONE);
         let courses = Accepts::Words(COURSES.iter().map(|(name, _)| *name).collect());
         let weights = Accepts::Words(vec!["equal", "balanced"]);
         let epochs = Accepts::Int { low: 1, high: 1_000_000 };
@@ -94,9 +95,12 @@ impl Recipe {
 
 fn rule(settings: Settings<'_>) -> Result<Rule, UnitError> {
     let number = |name| settings.number(name);
-    let (learning_rate, weight_decay) = (number("learning_rate")?, number("weight_decay")?);
-    let (momentum, epsilon) = (number("momentum")?, number("epsilon")?);
-    let (beta1, beta2) = (number("beta1")?, number("beta2")?);
+    let learning_rate = number("learning_rate")?;
+    let weight_decay = number("weight_decay")?;
+    let momentum = number("momentum")?;
+    let epsilon = number("epsilon")?;
+    let beta1 = number("beta1")?;
+    let beta2 = number("beta2")?;
     Ok(match settings.word("optimizer")? {
         "sgd" => Rule::Sgd { learning_rate, weight_decay, momentum },
         "rmsprop" => Rule::Rmsprop { learning_rate, weight_decay, momentum, beta2, epsilon },

@@ -4,7 +4,9 @@ use super::*;
 
 /// The weight after each of two steps.
 fn two_steps(rule: Rule) -> [f32; 2] {
-    let (mut weight, mut first, mut second) = ([1.0], [0.0], [0.0]);
+    let mut weight = [1.0];
+    let mut first = [0.0];
+    let mut second = [0.0];
     [(1, 0.5), (2, -0.25)].map(|(number, gradient)| {
         rule.at(number, 1.0).apply(&mut weight, &[gradient], &mut first, &mut second);
         weight[0]
@@ -18,7 +20,9 @@ fn assert_near(found: [f32; 2], expected: [f64; 2]) {
 }
 
 fn adam(weight_decay: f64, decoupled: bool) -> Rule {
-    let (beta1, beta2, epsilon) = (0.9, 0.999, 1e-8);
+    let beta1 = 0.9;
+    let beta2 = 0.999;
+    let epsilon = 1e-8;
     Rule::Adam { learning_rate: 0.1, weight_decay, decoupled, beta1, beta2, epsilon }
 }
 
@@ -47,7 +51,8 @@ fn adam_moves_by_the_learning_rate_at_first_and_by_corrected_moments_then() {
 #[test]
 fn adam_decays_weights_through_the_gradient() {
     // g1 = 0.7, so w1 = 0.9 again; g2 = −0.25 + 0.2·0.9 = −0.07
-    let (m2, v2) = (0.9 * 0.07 - 0.007, 0.999 * 0.000_49 + 0.001 * 0.0049);
+    let m2 = 0.9 * 0.07 - 0.007;
+    let v2 = 0.999 * 0.000_49 + 0.001 * 0.0049;
     let second = 0.9 - 0.1 * (m2 / 0.19) / (v2 / 0.001_999f64).sqrt();
     assert_near(two_steps(adam(0.2, false)), [0.9, second]);
 }
@@ -61,7 +66,9 @@ fn adamw_decays_weights_beside_the_moments() {
 
 #[test]
 fn rmsprop_divides_by_the_root_of_the_mean_square() {
-    let (learning_rate, weight_decay, momentum) = (0.1, 0.0, 0.5);
+    let learning_rate = 0.1;
+    let weight_decay = 0.0;
+    let momentum = 0.5;
     let rule = Rule::Rmsprop { learning_rate, weight_decay, momentum, beta2: 0.75, epsilon: 1e-8 };
     // s1 = 0.0625, v1 = 2; s2 = 0.0625, v2 = 1 − 1
     assert_near(two_steps(rule), [0.8, 0.8]);
@@ -76,21 +83,28 @@ fn lion_moves_by_the_learning_rate_whatever_the_gradient() {
 
 #[test]
 fn a_share_of_the_learning_rate_moves_by_that_share() {
-    let (mut weight, mut first, mut second) = ([1.0], [0.0], [0.0]);
+    let mut weight = [1.0];
+    let mut first = [0.0];
+    let mut second = [0.0];
     adam(0.0, false).at(1, 0.5).apply(&mut weight, &[0.5], &mut first, &mut second);
     assert!((weight[0] - 0.95).abs() < 1e-6);
 }
 
 #[test]
 fn without_a_gradient_nothing_moves() {
-    let (learning_rate, weight_decay, momentum, beta2) = (0.1, 0.0, 0.9, 0.9);
+    let learning_rate = 0.1;
+    let weight_decay = 0.0;
+    let momentum = 0.9;
+    let beta2 = 0.9;
     for rule in [
         adam(0.0, false),
         Rule::Sgd { learning_rate, weight_decay, momentum },
         Rule::Rmsprop { learning_rate, weight_decay, momentum, beta2, epsilon: 1e-8 },
         Rule::Lion { learning_rate, weight_decay, beta1: 0.9, beta2 },
     ] {
-        let (mut weights, mut first, mut second) = ([3.0; 5], [0.0; 5], [0.0; 5]);
+        let mut weights = [3.0; 5];
+        let mut first = [0.0; 5];
+        let mut second = [0.0; 5];
         rule.at(1, 1.0).apply(&mut weights, &[0.0; 5], &mut first, &mut second);
         assert_eq!(weights, [3.0; 5]);
     }

@@ -146,8 +146,12 @@ pub(crate) fn worker_rows<'a>(
 
 /// Copies all rows into an in-memory partition.
 fn gathered(rows: &dyn PartitionRows) -> Result<Partition, RowsLost> {
-    let (width, steps, all) = (rows.width(), rows.steps(), (0..rows.rows()).collect::<Vec<_>>());
-    let (mut numbers, mut categories, mut pixels) = (Vec::new(), Vec::new(), Vec::new());
+    let width = rows.width();
+    let steps = rows.steps();
+    let all = (0..rows.rows()).collect::<Vec<_>>();
+    let mut numbers = Vec::new();
+    let mut categories = Vec::new();
+    let mut pixels = Vec::new();
     rows.numbers(&all, &mut |some| numbers.extend_from_slice(some))?;
     rows.categories(&all, &mut |some| categories.extend_from_slice(some))?;
     rows.pixels(&all, &mut |some| pixels.extend_from_slice(some))?;

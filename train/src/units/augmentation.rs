@@ -41,13 +41,15 @@ impl Augmentation {
         if !mode.is_training() || self == (Self { shift: 0, mirror: false }) {
             return images;
         }
-        let ([_, channels, height, width], device) = (images.dims(), images.device());
+        let [_, channels, height, width] = images.dims();
+        let device = images.device();
         let shape = images.shape();
         let pixels: Vec<f32> = images.into_data().try_into_vec().expect("images are numbers");
         let mut changed = Vec::with_capacity(pixels.len());
         for image in pixels.chunks_exact(channels * height * width) {
             let mut below = |end| mode.below(end).unwrap_or_default();
-            let (down, right) = (below(2 * self.shift + 1), below(2 * self.shift + 1));
+            let down = below(2 * self.shift + 1);
+            let right = below(2 * self.shift + 1);
             let is_mirrored = self.mirror && below(2) == 1;
             let from = |to: usize, moved: u32, length: usize| {
                 (to + moved as usize).saturating_sub(self.shift as usize).min(length - 1)

@@ -26,7 +26,8 @@ pub(crate) fn outputs<A: Architecture>(
     let checkpoint = restore::checkpoint(architecture, unit)?;
     let network = restore::network(architecture, unit, checkpoint.as_ref(), &device)?;
     let network = restore::averaged(network, checkpoint.as_ref())?;
-    let (rows, width) = (partition.rows(), unit.problem.outputs());
+    let rows = partition.rows();
+    let width = unit.problem.outputs();
     let mut outputs = Vec::with_capacity(rows * width);
     let inner = architecture.inner_values(unit.config, unit.problem);
     let made = memory::values_of_example(&weights::slots(&network), inner, unit.problem);

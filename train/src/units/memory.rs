@@ -87,7 +87,9 @@ mod tests {
         let problem = Problem::new(vec!["a".to_owned(); 3072], Task::Classification { labels });
         assert_eq!(problem.inputs.width(), Width { numbers: 3072, ..Width::default() });
         let slots = [("w".to_owned(), Slot { shape: shape.to_vec(), built: false })].into();
-        let (moments, batch_rows, rows) = (2, 32, 10_000);
+        let moments = 2;
+        let batch_rows = 32;
+        let rows = 10_000;
         Extent { slots: &slots, inner: None, moments, batch_rows, rows, problem: &problem, device }
             .bytes()
     }
@@ -95,7 +97,8 @@ mod tests {
     #[test]
     fn a_weight_of_adam_takes_ten_numbers_and_nine_if_the_network_is_elsewhere() {
         let grown = |device| {
-            let (small, large) = (bytes(&[1, 1000], device), bytes(&[5, 1000], device));
+            let small = bytes(&[1, 1000], device);
+            let large = bytes(&[5, 1000], device);
             (large - small) / 4000
         };
         assert_eq!(grown(DeviceKind::Cpu), 40);

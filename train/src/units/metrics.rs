@@ -9,197 +9,278 @@ use wallaby_data::{Problem, Target};
 /// The metrics of `problem` from a model's outputs (logits or values), in the partition's scaled
 /// units. There must be at least one row.
 pub(crate) fn of_outputs(outputs: &[f32], problem: &Problem, target: &Target) -> Metrics {
-    let known = problem.metrics();
+    let reported = problem.metrics();
     let metrics = match target {
         Target::Classes(classes) => {
-            Answers::new(outputs, classes, problem.outputs()).metrics(&known)
+            ScoredRows { logits: outputs, classes, class_count: problem.outputs() }
+                .metrics(&reported)
         }
-        Target::Values(values) => of_values(outputs, values, problem),
+        Target::Values(values) => regression_metrics(outputs, values, problem),
     };
-    let metrics = metrics.into_iter().filter(|(name, _)| known.contains(name));
-    metrics.map(|(name, value)| (name.to_owned(), value)).collect()
+    metrics
+        .into_iter()
+        .filter(|(name, _)| reported.contains(name))
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
 }
 
-/// Metrics with their names.
-type Named = Vec<(&'static str, f64)>;
+type NamedMetrics = Vec<(&'static str, f64)>;
 
-/// What was said of rows of classes.
-struct Answers<'a> {
-    scores: &'a [f32],
-    classes: &'a [i32],
-    width: usize,
-    /// Of each class: how many rows are of it, how many were said to be, how many are both.
-    counts: Vec<[f64; 3]>,
+/// One class's entries in the confusion matrix.
+#[derive(Debug, Clone, Copy, Default)]
+struct ClassCounts {
+    /// Rows of this class: true positives plus false negatives.
+    actual: f64,
+    /// Rows predicted as this class: true positives plus false positives.
+    predicted: f64,
+    true_positives: f64,
 }
 
-impl<'a> Answers<'a> {
-    fn new(scores: &'a [f32], classes: &'a [i32], width: usize) -> Self {
-        let mut counts = vec![[0.0; 3]; width];
-        for (scores, class) in scores.chunks_exact(width).zip(classes) {
-            let (said, is) = (best(scores), *class as usize);
-            counts[is][0] += 1.0;
-            counts[said][1] += 1.0;
-            if said == is {
-                counts[is][2] += 1.0;
-            }
-        }
-        Self { scores, classes, width, counts }
+impl ClassCounts {
+    fn precision(&self) -> f64 {
+        ratio(self.true_positives, self.predicted)
     }
 
-    fn metrics(&self, known: &[&str]) -> Named {
+    fn recall(&self) -> f64 {
+        ratio(self.true_positives, self.actual)
+    }
+
+    fn f1(&self) -> f64 {
+        ratio(2.0 * self.true_positives, self.actual + self.predicted)
+    }
+}
+
+/// The diagonal and the marginal sums of a confusion matrix, which is all that the metrics
+/// need.
+struct ConfusionMatrix {
+    per_class: Vec<ClassCounts>,
+}
+
+impl ConfusionMatrix {
+    fn correct_rows(&self) -> f64 {
+        self.per_class.iter().map(|counts| counts.true_positives).sum()
+    }
+
+    /// The mean recall of the classes that have rows.
+    fn balanced_accuracy(&self) -> f64 {
+        let present = self.per_class.iter().filter(|counts| counts.actual > 0.0);
+        mean(present.map(ClassCounts::recall))
+    }
+
+    /// The `metric` of the positive (second) class if there are two, otherwise its macro average.
+    fn binary_or_macro_average(&self, metric: fn(&ClassCounts) -> f64) -> f64 {
+        match self.per_class.as_slice() {
+            [_, positive] => metric(positive),
+            _ => self.macro_average(metric),
+        }
+    }
+
+    /// The unweighted mean of `metric` over the classes that have rows or were predicted.
+    fn macro_average(&self, metric: fn(&ClassCounts) -> f64) -> f64 {
+        let occurring =
+            self.per_class.iter().filter(|counts| counts.actual + counts.predicted > 0.0);
+        mean(occurring.map(metric))
+    }
+}
+
+/// A classifier's logits, `[rows, class_count]`, with the actual class of each row.
+struct ScoredRows<'a> {
+    logits: &'a [f32],
+    classes: &'a [i32],
+    class_count: usize,
+}
+
+impl ScoredRows<'_> {
+    /// The curves are expensive, so they are only computed if `reported` has AUC.
+    fn metrics(&self, reported: &[&str]) -> NamedMetrics {
         let rows = self.classes.len() as f64;
-        let right: f64 = self.counts.iter().map(|[_, _, both]| both).sum();
-        let found = |[are, _, both]: &[f64; 3]| share(*both, *are);
-        let there = || self.counts.iter().filter(|[are, _, _]| *are > 0.0);
-        let all: Vec<usize> = (0..self.classes.len()).collect();
-        let target = Target::Classes(self.classes.to_vec());
+        let confusion = self.confusion_matrix();
         let mut metrics = vec![
-            ("accuracy", right / rows),
-            ("balanced_accuracy", mean(there().map(found))),
-            ("f1", self.about(|[are, said, both]| share(2.0 * both, are + said))),
-            (
-                "loss",
-                Criterion::default().loss(self.scores, self.width, &target, &all).total / rows,
-            ),
-            ("precision", self.about(|[_, said, both]| share(both, said))),
-            ("recall", self.about(|[are, _, both]| share(both, are))),
-            ("top5_accuracy", self.among_the_best(5) / rows),
+            ("accuracy", confusion.correct_rows() / rows),
+            ("balanced_accuracy", confusion.balanced_accuracy()),
+            ("f1", confusion.binary_or_macro_average(ClassCounts::f1)),
+            ("loss", self.total_cross_entropy() / rows),
+            ("precision", confusion.binary_or_macro_average(ClassCounts::precision)),
+            ("recall", confusion.binary_or_macro_average(ClassCounts::recall)),
+            ("top5_accuracy", self.top_k_hits(5) / rows),
         ];
-        if known.contains(&"auc") {
-            let curves = self.curves();
-            metrics.push(("auc", mean(curves.iter().map(|[area, _]| *area))));
-            metrics
-                .push(("average_precision", mean(curves.iter().map(|[_, precision]| *precision))));
+        if reported.contains(&"auc") {
+            let curves = self.one_vs_rest_areas(&confusion);
+            let auc = mean(curves.iter().map(|areas| areas.roc_auc));
+            let average_precision = mean(curves.iter().map(|areas| areas.average_precision));
+            metrics.push(("auc", auc));
+            metrics.push(("average_precision", average_precision));
         }
         metrics
     }
 
-    /// What `of` says of the second of two classes, or the mean of what it says of several that are
-    /// there or were said to be.
-    fn about(&self, of: impl Fn([f64; 3]) -> f64) -> f64 {
-        match self.counts.as_slice() {
-            [_, second] => of(*second),
-            several => {
-                let there = several.iter().filter(|[are, said, _]| are + said > 0.0);
-                mean(there.map(|counts| of(*counts)))
+    fn confusion_matrix(&self) -> ConfusionMatrix {
+        let mut per_class = vec![ClassCounts::default(); self.class_count];
+        for (logits, class) in self.logits.chunks_exact(self.class_count).zip(self.classes) {
+            let predicted = argmax(logits);
+            let actual = *class as usize;
+            per_class[actual].actual += 1.0;
+            per_class[predicted].predicted += 1.0;
+            if predicted == actual {
+                per_class[actual].true_positives += 1.0;
             }
         }
+        ConfusionMatrix { per_class }
     }
 
-    /// How many rows have less than `count` classes with a higher score than their own.
-    fn among_the_best(&self, count: usize) -> f64 {
-        let rows = self.scores.chunks_exact(self.width).zip(self.classes);
-        let is_among = |(scores, class): &(&[f32], &i32)| {
-            let own = scores[**class as usize];
-            scores.iter().filter(|score| **score > own).count() < count
-        };
-        rows.filter(is_among).count() as f64
+    fn total_cross_entropy(&self) -> f64 {
+        let indices: Vec<usize> = (0..self.classes.len()).collect();
+        let target = Target::Classes(self.classes.to_vec());
+        Criterion::default().loss(self.logits, self.class_count, &target, &indices).total
     }
 
-    /// The areas under both curves for each class that some rows are of and some are not; of two
-    /// classes for the second alone, since the first is its mirror.
-    fn curves(&self) -> Vec<[f64; 2]> {
-        let odds: Vec<f64> = self.scores.chunks_exact(self.width).flat_map(odds).collect();
-        let first = usize::from(self.width == 2);
-        let curve = |class: usize| {
-            let are = self.counts[class][0];
-            let others = self.classes.len() as f64 - are;
-            (are > 0.0 && others > 0.0).then(|| {
-                let odds = odds.iter().skip(class).step_by(self.width).copied();
-                let is = self.classes.iter().map(|is| *is as usize == class);
-                areas(odds.zip(is).collect(), are, others)
-            })
-        };
-        (first..self.width).filter_map(curve).collect()
+    /// The number of rows in which fewer than `k` classes score higher than the actual one.
+    fn top_k_hits(&self, k: usize) -> f64 {
+        let mut hits = 0usize;
+        for (logits, class) in self.logits.chunks_exact(self.class_count).zip(self.classes) {
+            let actual_logit = logits[*class as usize];
+            let higher = logits.iter().filter(|logit| **logit > actual_logit).count();
+            if higher < k {
+                hits += 1;
+            }
+        }
+        hits as f64
+    }
+
+    /// The one-vs-rest curve areas of each class that has both positive and negative rows. Of two
+    /// classes only the second counts, since the first is its mirror image.
+    fn one_vs_rest_areas(&self, confusion: &ConfusionMatrix) -> Vec<CurveAreas> {
+        let log_odds: Vec<f64> =
+            self.logits.chunks_exact(self.class_count).flat_map(one_vs_rest_log_odds).collect();
+        let first_class = usize::from(self.class_count == 2);
+        let mut curves = Vec::new();
+        for (class, counts) in confusion.per_class.iter().enumerate().skip(first_class) {
+            let positives = counts.actual;
+            let negatives = self.classes.len() as f64 - positives;
+            if positives > 0.0 && negatives > 0.0 {
+                let scores = log_odds.iter().skip(class).step_by(self.class_count).copied();
+                let is_positive = self.classes.iter().map(|actual| *actual as usize == class);
+                curves.push(curve_areas(scores.zip(is_positive).collect(), positives, negatives));
+            }
+        }
+        curves
     }
 }
 
-/// The areas under the ROC curve and under precision over recall: of `are` rows of a class and `others`,
-/// each with how likely it was said to be and whether it is.
+/// The areas under the ROC curve and the precision-recall curve of one class.
+struct CurveAreas {
+    roc_auc: f64,
+    average_precision: f64,
+}
+
+/// Sweeps the threshold down over `rows`, each a score and whether the row is positive. Rows
+/// with
+/// tied scores form one step of both curves.
 ///
-/// Source: Fawcett, An Introduction to ROC Analysis (2006), section 7; rows of one score make a step
-/// together.
-fn areas(mut rows: Vec<(f64, bool)>, are: f64, others: f64) -> [f64; 2] {
+/// Source: Fawcett, An Introduction to ROC Analysis (2006), section 7.
+fn curve_areas(mut rows: Vec<(f64, bool)>, positives: f64, negatives: f64) -> CurveAreas {
     rows.sort_by(|(a, _), (b, _)| b.total_cmp(a));
-    let (mut found, mut wrong) = (0.0, 0.0);
-    let (mut area, mut precision) = (0.0, 0.0);
-    for step in rows.chunk_by(|(a, _), (b, _)| a == b) {
-        let more = step.iter().filter(|(_, is)| *is).count() as f64;
-        let more_wrong = step.len() as f64 - more;
-        area += more_wrong * (found + more / 2.0);
-        found += more;
-        wrong += more_wrong;
-        precision += more * found / (found + wrong);
+    let mut true_positives = 0.0;
+    let mut false_positives = 0.0;
+    let mut roc_area = 0.0;
+    let mut precision_sum = 0.0;
+    for tied in rows.chunk_by(|(a, _), (b, _)| a == b) {
+        let new_true_positives = tied.iter().filter(|(_, is_positive)| *is_positive).count() as f64;
+        let new_false_positives = tied.len() as f64 - new_true_positives;
+        roc_area += new_false_positives * (true_positives + new_true_positives / 2.0);
+        true_positives += new_true_positives;
+        false_positives += new_false_positives;
+        precision_sum += new_true_positives * true_positives / (true_positives + false_positives);
     }
-    [area / (are * others), precision / are]
+    CurveAreas {
+        roc_auc: roc_area / (positives * negatives),
+        average_precision: precision_sum / positives,
+    }
 }
 
-/// How likely each class is against all others, as a logarithm: probabilities near to 1 would all be 1.
-fn odds(scores: &[f32]) -> Vec<f64> {
-    let largest = scores.iter().copied().fold(f32::NEG_INFINITY, f32::max);
-    let above = |score: &f32| f64::from(*score) - f64::from(largest);
-    let sum_but = |but: usize| -> f64 {
-        let others = scores.iter().enumerate().filter(|(at, _)| *at != but);
-        others.map(|(_, score)| libm::exp(above(score))).sum()
-    };
-    let odds = |(at, score): (usize, &f32)| above(score) - libm::log(sum_but(at));
-    scores.iter().enumerate().map(odds).collect()
+/// The log-odds of each class against all others. Probabilities near 1 would round to a tie.
+fn one_vs_rest_log_odds(logits: &[f32]) -> Vec<f64> {
+    let largest = logits.iter().copied().fold(f32::NEG_INFINITY, f32::max);
+    let shifted = |logit: &f32| f64::from(*logit) - f64::from(largest);
+    let mut log_odds = Vec::with_capacity(logits.len());
+    for (class, logit) in logits.iter().enumerate() {
+        let others = logits.iter().enumerate().filter(|(other, _)| *other != class);
+        let others_sum: f64 = others.map(|(_, other)| libm::exp(shifted(other))).sum();
+        log_odds.push(shifted(logit) - libm::log(others_sum));
+    }
+    log_odds
 }
 
-/// The class with the highest score, the first of equals.
-fn best(scores: &[f32]) -> usize {
+/// The class with the highest logit; the first on a tie.
+fn argmax(logits: &[f32]) -> usize {
     let mut best = 0;
-    for (class, score) in scores.iter().enumerate() {
-        if *score > scores[best] {
+    for (class, logit) in logits.iter().enumerate() {
+        if *logit > logits[best] {
             best = class;
         }
     }
     best
 }
 
-/// A share, 0 of nothing.
-fn share(part: f64, whole: f64) -> f64 {
-    if whole > 0.0 { part / whole } else { 0.0 }
+/// The quotient, or 0 if the denominator is 0.
+fn ratio(numerator: f64, denominator: f64) -> f64 {
+    if denominator > 0.0 { numerator / denominator } else { 0.0 }
 }
 
-/// The mean, 0 of nothing.
+/// The mean, or 0 if there are no values.
 fn mean(values: impl Iterator<Item = f64>) -> f64 {
-    let (sum, count) = values.fold((0.0, 0.0), |(sum, count), value| (sum + value, count + 1.0));
-    share(sum, count)
+    let mut sum = 0.0;
+    let mut count = 0.0;
+    for value in values {
+        sum += value;
+        count += 1.0;
+    }
+    ratio(sum, count)
 }
 
-fn of_values(outputs: &[f32], values: &[f32], problem: &Problem) -> Named {
-    let count = values.len() as f64;
-    let centre = values.iter().copied().map(f64::from).sum::<f64>() / count;
-    let (mut squared, mut absolute, mut spread) = (0.0, 0.0, 0.0);
-    for (output, value) in outputs.iter().zip(values) {
-        let (output, value) = (f64::from(*output), f64::from(*value));
-        squared += (output - value) * (output - value);
-        absolute += (output - value).abs();
-        spread += (value - centre) * (value - centre);
+fn regression_metrics(predictions: &[f32], targets: &[f32], problem: &Problem) -> NamedMetrics {
+    let count = targets.len() as f64;
+    let target_mean = targets.iter().copied().map(f64::from).sum::<f64>() / count;
+    let mut residual_sum_of_squares = 0.0;
+    let mut total_sum_of_squares = 0.0;
+    let mut absolute_error_sum = 0.0;
+    for (prediction, target) in predictions.iter().zip(targets) {
+        let target = f64::from(*target);
+        let residual = f64::from(*prediction) - target;
+        residual_sum_of_squares += residual * residual;
+        absolute_error_sum += residual.abs();
+        total_sum_of_squares += (target - target_mean) * (target - target_mean);
     }
-    // A share of the value has a meaning in the units of the file alone.
-    let shares = outputs.iter().zip(values).filter_map(|(output, stored)| {
-        let (output, value) = (problem.restore(*output), problem.restore(*stored));
-        (!problem.is_zero(*stored)).then(|| ((output - value) / value).abs())
-    });
-    let mean_squared = squared / count;
+    let mse: f64 = residual_sum_of_squares / count;
     vec![
-        ("loss", mean_squared),
-        ("mae", absolute / count),
-        ("mape", mean(shares)),
-        ("r2", determination(squared, spread)),
-        ("rmse", mean_squared.sqrt()),
+        ("loss", mse),
+        ("mae", absolute_error_sum / count),
+        ("mape", mean_absolute_percentage_error(predictions, targets, problem)),
+        ("r2", r_squared(residual_sum_of_squares, total_sum_of_squares)),
+        ("rmse", mse.sqrt()),
     ]
 }
 
-/// The coefficient of determination. Over constant targets, where it is not defined, 1 for
-/// perfect answers and 0 for others, so that it is always a number.
-fn determination(squared: f64, spread: f64) -> f64 {
-    match (squared == 0.0, spread == 0.0) {
-        (true, _) => 1.0,
-        (false, true) => 0.0,
-        (false, false) => 1.0 - squared / spread,
+/// MAPE as a fraction, over the non-zero targets. A relative error is only meaningful in the
+/// original units, so the scaling is undone first.
+fn mean_absolute_percentage_error(predictions: &[f32], targets: &[f32], problem: &Problem) -> f64 {
+    let non_zero = predictions.iter().zip(targets).filter(|(_, target)| !problem.is_zero(**target));
+    mean(non_zero.map(|(prediction, target)| {
+        let prediction = problem.restore(*prediction);
+        let target = problem.restore(*target);
+        ((prediction - target) / target).abs()
+    }))
+}
+
+/// The coefficient of determination. It is undefined for constant targets; there it is 1 for
+/// perfect predictions and 0 otherwise, so that it is always finite.
+fn r_squared(residual_sum_of_squares: f64, total_sum_of_squares: f64) -> f64 {
+    if residual_sum_of_squares == 0.0 {
+        1.0
+    } else if total_sum_of_squares == 0.0 {
+        0.0
+    } else {
+        1.0 - residual_sum_of_squares / total_sum_of_squares
     }
 }
 

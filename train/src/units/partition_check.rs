@@ -30,14 +30,16 @@ pub(crate) fn check_inputs(
     inputs: &Inputs,
     partition: &dyn PartitionRows,
 ) -> Result<(), UnitError> {
-    let (width, expected) = (partition.width(), inputs.width());
+    let width = partition.width();
+    let expected = inputs.width();
     if expected == Width::default() {
         return bad("belongs to a problem without features, expected at least one".to_owned());
     }
     if width != expected {
         return bad(format!("has {} per step, expected {}", describe(width), describe(expected)));
     }
-    let (steps, expected) = (partition.steps(), inputs.steps.max(1) as usize);
+    let steps = partition.steps();
+    let expected = inputs.steps.max(1) as usize;
     if steps != expected {
         return bad(format!("has examples of {steps} steps, expected {expected}"));
     }
@@ -59,7 +61,8 @@ pub(crate) fn check_categories(inputs: &Inputs, categories: &[i32]) -> Result<()
         for (class, column) in step.iter().zip(&inputs.categories) {
             // The cast turns a negative index into a large one.
             if *class as u32 >= column.classes {
-                let (name, classes) = (&column.name, column.classes);
+                let name = &column.name;
+                let classes = column.classes;
                 return bad(format!(
                     "has category {class} in {name}, expected 0 to below {classes}"
                 ));

@@ -48,7 +48,8 @@ impl<N: Network> Session<N> {
         if is_card {
             optimizer = optimizer.bring_to(&unit.device.inference(), &network, trainable)?;
         }
-        let (family, outputs) = (architecture.name(), unit.problem.outputs());
+        let family = architecture.name();
+        let outputs = unit.problem.outputs();
         Ok(Self { network, optimizer, recipe, family, outputs, device, is_card })
     }
 
@@ -103,7 +104,8 @@ impl<N: Network> Session<N> {
         share: f64,
         mode: &mut Mode,
     ) -> Result<f64, UnitError> {
-        let (target, diverged) = (examples.partition.target(), self.diverged("loss"));
+        let target = examples.partition.target();
+        let diverged = self.diverged("loss");
         let passed = layers.pass(examples.numbers(rows)?, mode);
         let loss = self.recipe.criterion.loss(passed.answers(), self.outputs, target, rows);
         if !loss.total.is_finite() {
@@ -128,7 +130,8 @@ impl<N: Network> Session<N> {
             let reason = "answers without its weights, expected some that train".to_owned();
             return Err(UnitError::BadNetwork { family: self.family, reason });
         }
-        let (shape, target) = ([rows.len(), self.outputs], examples.partition.target());
+        let shape = [rows.len(), self.outputs];
+        let target = examples.partition.target();
         let criterion = &self.recipe.criterion;
         let gradients = if self.is_card {
             inference::check_shape(&output, shape, self.family)?;
@@ -154,7 +157,8 @@ impl<N: Network> Session<N> {
 
     /// Encodes a checkpoint. Fails with [`UnitError::Diverged`] if any value is not finite.
     pub(crate) fn save(&self) -> Result<Vec<u8>, UnitError> {
-        let (weights, kept) = (weights::read(&self.network)?, self.optimizer.kept()?);
+        let weights = weights::read(&self.network)?;
+        let kept = self.optimizer.kept()?;
         for (quantity, tensors) in [
             ("weights", &weights),
             ("first moments", &kept.first),
@@ -189,8 +193,8 @@ fn all_finite(tensors: &Tensors) -> Result<bool, UnitError> {
     for data in tensors.values() {
         let values = data.as_slice::<f32>().map_err(UnitError::device)?;
         // Without an early exit, the loop runs at memory bandwidth.
-        let odd = |odd, value: &f32| odd | (value.to_bits() & EXPONENT == EXPONENT);
-        if values.iter().fold(false, odd) {
+        let any_non_finite = |found, value: &f32| found | (value.to_bits() & EXPONENT == EXPONENT);
+        if values.iter().fold(false, any_non_finite) {
             return Ok(false);
         }
     }

@@ -30,7 +30,8 @@ impl Trial {
 
     fn on((problem, whole): (Problem, Partition), given: &[(&str, Value)]) -> Self {
         let partitions = synthetic::cut(&whole, 4);
-        let (device, progress) = (Device::cpu(), Progress::default());
+        let device = Device::cpu();
+        let progress = Progress::default();
         Self { config: config(given), problem, partitions, seed: 1, device, progress }
     }
 
@@ -135,10 +136,12 @@ fn a_card_learns_what_the_processor_learns() {
             ("batch_size", Value::Int(16)),
         ];
         let trial = || Trial::on(data.clone(), &given);
-        let (here, there) = (trial(), Trial { device: card(), ..trial() });
+        let here = trial();
+        let there = Trial { device: card(), ..trial() };
         let [expected, state] = [&here, &there].map(|trial| trial.hopping(9).unwrap());
         assert!(state == there.continuous(9), "{name}");
-        let (expected, found) = (here.loss(Some(&expected)), there.loss(Some(&state)));
+        let expected = here.loss(Some(&expected));
+        let found = there.loss(Some(&state));
         assert!((found / expected - 1.0).abs() < 1e-3, "{name}: {found} against {expected}");
     }
 }
@@ -187,14 +190,16 @@ fn every_optimizer_lowers_the_loss() {
         [("sgd", 0.02), ("adam", 0.005), ("adamw", 0.005), ("rmsprop", 0.001), ("lion", 0.002)];
     for (name, rate) in rates {
         let trial = Trial::new(&[optimizer(name), ("learning_rate", rate.into())]);
-        let (first, last) = (trial.loss(None), trial.loss(Some(&trial.hopping(80).unwrap())));
+        let first = trial.loss(None);
+        let last = trial.loss(Some(&trial.hopping(80).unwrap()));
         assert!(last < 0.5 * first, "{name}: from {first} to {last}");
     }
 }
 
 #[test]
 fn a_schedule_follows_the_part_of_the_training() {
-    let (course, epochs) = (("schedule", "step".into()), ("schedule_epochs", 1.into()));
+    let course = ("schedule", "step".into());
+    let epochs = ("schedule_epochs", 1.into());
     let trial = Trial::new(&[course, epochs, optimizer("lion"), ("batch_size", 65_536.into())]);
     let mut state = trial.hopping(1).unwrap();
     // Every weight moves by the learning rate: by a tenth of it after half of the epoch.
@@ -230,8 +235,8 @@ fn an_average_of_the_weights_answers() {
     let checkpoint = crate::checkpoint::Checkpoint::open(&state, "mlp").unwrap();
     assert!(checkpoint.has(crate::checkpoint::Section::Averages, "layers.0.weight"));
     let plain = Trial::new(&[("learning_rate", 0.05.into())]);
-    let (averaged, last) =
-        (trial.loss(Some(&state)), plain.loss(Some(&plain.hopping(40).unwrap())));
+    let averaged = trial.loss(Some(&state));
+    let last = plain.loss(Some(&plain.hopping(40).unwrap()));
     assert!(averaged != last && averaged < trial.loss(None), "{averaged}, {last}");
 }
 

@@ -196,7 +196,8 @@ pub(super) fn checked_priority(priority: u32) -> Result<u32, Refusal> {
     if PRIORITIES.contains(&priority) {
         return Ok(priority);
     }
-    let (first, last) = (PRIORITIES.start(), PRIORITIES.end());
+    let first = PRIORITIES.start();
+    let last = PRIORITIES.end();
     let error = format!("priority = {priority}: expected {first} to {last}");
     Err(Refusal::new(StatusCode::BAD_REQUEST, error))
 }

@@ -52,7 +52,9 @@ impl ApiContext {
         (peers, directory, blobs): (Peers, Directory, Arc<BlobStore>),
         roots: DataRoots,
     ) -> Self {
-        let (began, voter, invited) = (Instant::now(), OnceLock::new(), watch::Sender::new(None));
+        let began = Instant::now();
+        let voter = OnceLock::new();
+        let invited = watch::Sender::new(None);
         let inner = Inner {
             id,
             name,

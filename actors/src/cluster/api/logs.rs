@@ -48,8 +48,9 @@ pub(super) async fn of_all(
     let study = study_named(&context, &name)?.0;
     let mut asking = JoinSet::new();
     for listing in context.directory().all() {
-        let (peers, node, address) =
-            (context.peers().clone(), listing.member.name, listing.member.address);
+        let peers = context.peers().clone();
+        let node = listing.member.name;
+        let address = listing.member.address;
         let after = known.get(&node).copied().unwrap_or_default();
         let path = operations::read_node_log(study, trial).query("after", after).path;
         asking.spawn(async move {

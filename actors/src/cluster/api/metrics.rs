@@ -56,16 +56,19 @@ fn add_node(page: &mut Page, context: &ApiContext) {
     let start = context.boot() as f64 / 1e9;
     page.add(Kind::Gauge, "process_start_time_seconds", "Start time of the process.", start);
     if let Some(bytes) = resident_bytes() {
-        let (name, help) = ("process_resident_memory_bytes", "Memory used by the process.");
+        let name = "process_resident_memory_bytes";
+        let help = "Memory used by the process.";
         page.add(Kind::Gauge, name, help, bytes as f64);
     }
     // Reuse the values that the node gossips.
     let told = context.directory().named(context.name());
     let number = |key| told.as_ref().and_then(|it| it.number::<f64>(key)).unwrap_or_default();
-    let (slots, busy) = (number(keys::SLOTS), number(keys::RUNNING));
+    let slots = number(keys::SLOTS);
+    let busy = number(keys::RUNNING);
     let states = [("busy", busy), ("idle", (slots - busy).max(0.0))];
     page.family(Kind::Gauge, "wallaby_slots", "Slots of this node.", "state", states);
-    let (bytes, partitions) = (number(keys::BYTES), number(keys::PARTITIONS));
+    let bytes = number(keys::BYTES);
+    let partitions = number(keys::PARTITIONS);
     page.add(
         Kind::Gauge,
         "wallaby_blob_bytes",
@@ -77,7 +80,8 @@ fn add_node(page: &mut Page, context: &ApiContext) {
 
 fn add_work(page: &mut Page) {
     let mut add = |name, help, value: f64| page.add(Kind::Counter, name, help, value);
-    let (finished, failed) = (count::UNITS_FINISHED.get(), count::UNITS_FAILED.get());
+    let finished = count::UNITS_FINISHED.get();
+    let failed = count::UNITS_FAILED.get();
     add("wallaby_units_finished_total", "Units that ended with a result.", finished as f64);
     add("wallaby_units_failed_total", "Units that ended without a result.", failed as f64);
     let seconds = count::UNIT_MILLIS.get() as f64 / 1e3;
@@ -85,8 +89,10 @@ fn add_work(page: &mut Page) {
 }
 
 fn add_traffic(page: &mut Page) {
-    let (hops, hop_bytes) = (count::HOPS.get() as f64, count::HOP_BYTES.get() as f64);
-    let (copies, copy_bytes) = (count::COPIES.get() as f64, count::COPY_BYTES.get() as f64);
+    let hops = count::HOPS.get() as f64;
+    let hop_bytes = count::HOP_BYTES.get() as f64;
+    let copies = count::COPIES.get() as f64;
+    let copy_bytes = count::COPY_BYTES.get() as f64;
     let mut add = |name, help, value| page.add(Kind::Counter, name, help, value);
     add("wallaby_hops_total", "Trials that hopped to this node from another.", hops);
     add("wallaby_hop_bytes_total", "Checkpoint bytes received for hops.", hop_bytes);
@@ -94,19 +100,22 @@ fn add_traffic(page: &mut Page) {
     add("wallaby_copy_bytes_total", "Bytes of blobs copied to this node.", copy_bytes);
     let classes = ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(&HTTP_ANSWERS[1..]);
     let answers = classes.map(|(class, counter)| (class, counter.get() as f64));
-    let (name, help) = ("wallaby_http_answers_total", "HTTP responses.");
+    let name = "wallaby_http_answers_total";
+    let help = "HTTP responses.";
     page.family(Kind::Counter, name, help, "status", answers);
 }
 
 fn add_cluster(page: &mut Page, context: &ApiContext) {
     let all = context.directory().all();
     let number = |presence| all.iter().filter(|it| it.presence == presence).count() as f64;
-    let (alive, suspected) = (number(Presence::Alive), number(Presence::Suspected));
+    let alive = number(Presence::Alive);
+    let suspected = number(Presence::Suspected);
     let states = [("alive", alive), ("suspected", suspected), ("left", number(Presence::Left))];
     page.family(Kind::Gauge, "wallaby_nodes", "Nodes in this node's gossip view.", "state", states);
     let leads = f64::from(u8::from(context.leads()));
     page.add(Kind::Gauge, "wallaby_leader", "Whether this node is the leader.", leads);
-    let (name, won) = ("wallaby_elections_won_total", count::ELECTIONS_WON.get() as f64);
+    let name = "wallaby_elections_won_total";
+    let won = count::ELECTIONS_WON.get() as f64;
     page.add(Kind::Counter, name, "Number of times this node became the leader.", won);
 }
 
@@ -118,8 +127,8 @@ async fn add_journal(page: &mut Page, context: &ApiContext) {
     if let Ok(size) = journal.size().await {
         add("wallaby_journal_entries", "Entries currently in the journal.", size.records as f64);
         add("wallaby_journal_bytes", "Size of the journal file.", size.bytes as f64);
-        let (name, help) =
-            ("wallaby_journal_records_total", "Entries ever appended to the journal.");
+        let name = "wallaby_journal_records_total";
+        let help = "Entries ever appended to the journal.";
         page.add(Kind::Counter, name, help, *journal.applied().borrow() as f64);
     }
 }
@@ -127,7 +136,8 @@ async fn add_journal(page: &mut Page, context: &ApiContext) {
 async fn add_studies(page: &mut Page, context: &ApiContext) {
     let Some(voter) = context.voter() else { return };
     let (phases, open) = voter.history.read(|catalog| {
-        let (mut phases, mut open) = ([0_u64; 3], 0);
+        let mut phases = [0_u64; 3];
+        let mut open = 0;
         for (_, listed) in catalog.studies() {
             let phase = match listed.study.phase {
                 Phase::Running => {
@@ -146,8 +156,8 @@ async fn add_studies(page: &mut Page, context: &ApiContext) {
     // Only the leader knows what runs.
     if let Ok(running) = context.ask(Question::Running).await {
         let waiting = open.saturating_sub(running.len()) as f64;
-        let (name, help) =
-            ("wallaby_queue_trials", "Trials that have started and wait for a slot.");
+        let name = "wallaby_queue_trials";
+        let help = "Trials that have started and wait for a slot.";
         page.add(Kind::Gauge, name, help, waiting);
     }
 }

@@ -45,7 +45,8 @@ pub(super) fn require_majority_without(
     if staying > voters.len() / 2 {
         return Ok(());
     }
-    let (all, name) = (voters.len(), context.name_of(leaving));
+    let all = voters.len();
+    let name = context.name_of(leaving);
     let error = format!(
         "without {name:?} only {staying} of {all} voters would be online, expected more than \
          half: start another node first, or hand its vote to a live node (`wallaby members \

@@ -69,7 +69,8 @@ async fn to_leader(context: &ApiContext, request: Request) -> Result<Response, R
     let path_and_query = parts.uri.path_and_query().map_or("/", |whole| whole.as_str());
     let [user, from] = Asker::of(&parts).headers();
     let marks = [(PASSED_ON, "1".to_owned()), user, from];
-    let (peers, changes) = (context.peers(), parts.method != Method::GET);
+    let peers = context.peers();
+    let changes = parts.method != Method::GET;
     match peers.open(&address, parts.method, path_and_query, &marks, body, ANSWER).await {
         Err(error @ (LinkError::TimedOut { .. } | LinkError::Broken { .. })) if changes => {
             Err(Refusal::unknown_outcome(format!("no response from the leader: {error}")))
@@ -128,7 +129,8 @@ pub(super) async fn anywhere(
             silent.push(member.name);
             continue;
         }
-        let (peers, marks) = (context.peers(), [(PASSED_ON, "1".to_owned())]);
+        let peers = context.peers();
+        let marks = [(PASSED_ON, "1".to_owned())];
         let asked = peers.open(&member.address, Method::GET, uri.path(), &marks, Bytes::new(), HAS);
         match asked.await {
             Err(LinkError::Refused { status: StatusCode::NOT_FOUND, .. }) => {}

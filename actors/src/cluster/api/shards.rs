@@ -47,14 +47,16 @@ pub(super) async fn register(
     if name != context.name() {
         return pass_on(&context, &name, body).await;
     }
-    let (request, data): (ShardsRequest, _) = (read_json(&body)?, context.data_roots());
+    let request: ShardsRequest = read_json(&body)?;
+    let data = context.data_roots();
     if !data.reader.allows(&request.pattern) {
         return Ok(Json(ShardsAnswer { done: true, ..ShardsAnswer::default() }).into_response());
     }
     let jobs = || data.jobs.lock().unwrap_or_else(PoisonError::into_inner);
     let start = || {
-        let (context, (tell, outcome), key) =
-            (context.clone(), watch::channel(None), Digest::of(&body));
+        let context = context.clone();
+        let (tell, outcome) = watch::channel(None);
+        let key = Digest::of(&body);
         tokio::spawn(async move {
             let blobs = context.blobs();
             let reader = Arc::clone(&context.data_roots().reader);
@@ -96,7 +98,8 @@ pub(super) async fn held(
     State(context): State<ApiContext>,
     body: Bytes,
 ) -> Result<Response, Refusal> {
-    let (digests, blobs): (Vec<String>, _) = (read_json(&body)?, context.blobs());
+    let digests: Vec<String> = read_json(&body)?;
+    let blobs = context.blobs();
     let stamps = spawn_blocking(move || {
         let stamp = |digest: &String| Some(blobs.renew(&Digest::from_hex(digest)?)?.0);
         digests.iter().map(stamp).collect::<Vec<_>>()
@@ -110,7 +113,8 @@ pub(super) async fn find_all(context: &ApiContext, digests: BTreeSet<Digest>) ->
     let body = Bytes::from(serde_json::to_vec(&names).expect("texts are JSON"));
     let mut asking = JoinSet::new();
     for node in context.directory().all().into_iter().filter(|it| it.presence != Presence::Left) {
-        let (peers, body) = (context.peers().clone(), body.clone());
+        let peers = context.peers().clone();
+        let body = body.clone();
         asking.spawn(async move {
             let answer =
                 peers.request(&node.member.address, Method::POST, "/v1/held", body, POLL).await;

@@ -134,7 +134,8 @@ fn info(catalog: &Catalog, id: StudyId, listed: &Listed, volatile: &Volatile) ->
         Phase::Ended(cause) => (StudyPhase::Ended, Some(end_words(*cause).to_owned())),
     };
     let moved = volatile.moved.get(&id).copied().unwrap_or_default();
-    let (best, (done, all)) = (study.best(), study.extent());
+    let best = study.best();
+    let (done, all) = study.extent();
     let lacking = volatile.lacking.as_ref().and_then(|lacking| lacking.get(&id));
     let failures = FailureGroup::all_of(study);
     StudyInfo {

@@ -129,7 +129,8 @@ async fn find_blob(context: ApiContext, digest: Digest, nodes: Vec<NodeId>) -> O
     for node in nodes {
         let Some(listing) = context.directory().numbered(node) else { continue };
         let path = operations::probe_blob(digest).path;
-        let (address, nothing) = (&listing.member.address, Bytes::new());
+        let address = &listing.member.address;
+        let nothing = Bytes::new();
         let asked = context.peers().request(address, Method::HEAD, &path, nothing, HAS);
         if let Ok(answer) = asked.await {
             let stamp = answer.headers.get(STAMP).and_then(|stamp| stamp.to_str().ok());

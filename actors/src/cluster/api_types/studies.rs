@@ -152,7 +152,8 @@ pub struct CauseInfo {
 
 impl From<&Cause> for CauseInfo {
     fn from(cause: &Cause) -> Self {
-        let (word, words) = (cause.word().to_owned(), cause.to_string());
+        let word = cause.word().to_owned();
+        let words = cause.to_string();
         Self { cause: word, words, help: cause.help(), nodes: cause.nodes() }
     }
 }

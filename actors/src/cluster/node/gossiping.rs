@@ -74,7 +74,8 @@ impl Gossiping {
         let ups = sessions.events();
         let (values, sayings) = mpsc::unbounded_channel();
         tokio::spawn(say(gossip, sayings));
-        let (began, peers_of_names) = (Instant::now(), peers.clone());
+        let began = Instant::now();
+        let peers_of_names = peers.clone();
         let namesakes =
             Namesakes { began, id, directory: directory.clone(), peers: peers_of_names, fail };
         tokio::spawn(follow(changes, directory.clone(), sessions, (me, namesakes), led.clone()));
@@ -97,7 +98,8 @@ impl Gossiping {
         workbenches: Workbenches,
         blobs: Arc<BlobStore>,
     ) {
-        let (values, more) = (self.0.clone(), self.0.clone());
+        let values = self.0.clone();
+        let more = self.0.clone();
         tokio::spawn(async move {
             loop {
                 let now = activity.borrow_and_update().clone();
@@ -118,7 +120,8 @@ impl Gossiping {
             tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
             while !more.0.is_closed() {
                 tick.tick().await;
-                let (workbenches, blobs) = (workbenches.clone(), Arc::clone(&blobs));
+                let workbenches = workbenches.clone();
+                let blobs = Arc::clone(&blobs);
                 let counted = tokio::task::spawn_blocking(move || {
                     (workbenches.partitions(), blobs.bytes_used().unwrap_or_default())
                 });
@@ -164,7 +167,8 @@ async fn follow(
         if let Change::Joined(member) = &change
             && let Some(protocol) = other_protocol(member)
         {
-            let (node, address) = (&member.name, &member.address);
+            let node = &member.name;
+            let address = &member.address;
             tracing::warn!(
                 node,
                 address,
@@ -219,7 +223,8 @@ impl Namesakes {
     async fn hello_at(&self, address: &str) -> Option<Hello> {
         let path = operations::hello().path;
         for _ in 0..NAMESAKE_ATTEMPTS {
-            let (method, body) = (http::Method::GET, Default::default());
+            let method = http::Method::GET;
+            let body = Default::default();
             match self.peers.request(address, method, &path, body, NAMESAKE).await {
                 Err(LinkError::TimedOut { .. } | LinkError::Broken { .. }) => {}
                 answer => return serde_json::from_slice(&answer.ok()?.body).ok(),
@@ -237,7 +242,8 @@ impl Namesakes {
         }
         let ours = self.directory.cluster().map(|cluster| cluster.to_string());
         let copied = hello.id == self.id.0;
-        let (name, address) = (other.name, other.address);
+        let name = other.name;
+        let address = other.address;
         if ours.is_some() && hello.cluster.is_some() && ours != hello.cluster {
             return tracing::warn!(name, address, "a node of another cluster has this node's name");
         }
@@ -280,10 +286,14 @@ async fn probe(
         };
         let life = Life::parse(&session);
         let Some(listing) = life.and_then(|life| directory.living(&life)) else { continue };
-        let (peers, led, deaths) = (peers.clone(), led.clone(), deaths.clone());
+        let peers = peers.clone();
+        let led = led.clone();
+        let deaths = deaths.clone();
         let directory = directory.clone();
         tokio::spawn(async move {
-            let (id, life, member) = (listing.id(), listing.life(), listing.member);
+            let id = listing.id();
+            let life = listing.life();
+            let member = listing.member;
             let path = operations::hello().path;
             let hello =
                 peers.request(&member.address, http::Method::GET, &path, Default::default(), PROBE);

@@ -67,11 +67,15 @@ impl Links {
         let identity = Arc::new(tls::Identity::new(&args.secret)?);
         let peers = Peers::new(Arc::clone(&identity));
         let directory = Directory::default();
-        folder.me().cluster.into_iter().for_each(|cluster| directory.belong_to(cluster));
+        if let Some(cluster) = folder.me().cluster {
+            directory.belong_to(cluster);
+        }
         let blobs = BlobStore::open(&folder.blobs())?.with_chunk_cache();
         let blobs = Arc::new(blobs.with_buffers(args.memory.transfers));
         let me = folder.me();
-        let (id, name, belongs) = (me.node(), me.name.clone(), me.cluster.is_some());
+        let id = me.node();
+        let name = me.name.clone();
+        let belongs = me.cluster.is_some();
         let context = ApiContext::new(
             id,
             (name.clone(), boot, args.version.clone()),

@@ -98,12 +98,14 @@ mod tests {
             let number = folder.path.file_name().unwrap().to_str().unwrap().to_owned();
             (folder, number)
         };
-        let (a, b) = (take("a"), take("b"));
+        let a = take("a");
+        let b = take("b");
         assert_eq!((a.1.as_str(), b.1.as_str()), ("1", "2"));
         assert!(LockedFolder::take(&path, "a", "c").is_err(), "two nodes of one name");
         drop((a, b));
         // In another order.
-        let (b, a) = (take("b"), take("a"));
+        let b = take("b");
+        let a = take("a");
         assert_eq!((b.1.as_str(), a.1.as_str()), ("2", "1"));
         drop((a, b));
         // Recreated under new names.

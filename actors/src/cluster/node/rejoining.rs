@@ -54,10 +54,12 @@ async fn ask_seeds(peers: &Peers, seeds: &[String], path: &str) -> Vec<JournalEn
     }
     let mut requests: JoinSet<Option<JournalEntries>> = JoinSet::new();
     for address in addresses {
-        let (peers, path) = (peers.clone(), path.to_owned());
+        let peers = peers.clone();
+        let path = path.to_owned();
         requests.spawn(async move { get(&peers, &address, &path).await });
     }
-    let (start, mut answers) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut answers = Vec::new();
     loop {
         let deadline = start + if answers.is_empty() { TIMEOUT } else { STRAGGLERS };
         let Ok(Some(answer)) = timeout_at(deadline, requests.join_next()).await else {

@@ -121,7 +121,8 @@ impl Asker {
     /// Probes every address of a seed. Returns the error of one that rejects this node, if no other
     /// one responds.
     async fn look_at(&self, seed: &str) -> Result<Seed, String> {
-        let (mut refusal, mut silent) = (None, false);
+        let mut refusal = None;
+        let mut silent = false;
         let addresses = addresses_of(seed).await;
         let path = operations::hello().path;
         for address in &addresses {

@@ -120,9 +120,11 @@ impl Voters {
         let wanted = if founded { members.voters } else { self.args.voters };
         let journal = self.args.journal.clone();
         if !founded && now.voters.len() == wanted as usize && journal.is_settled() {
-            let (cluster, after) = (self.args.cluster, None);
+            let cluster = self.args.cluster;
+            let after = None;
             let record = ClusterRecord::Founded { cluster, voters: wanted, after };
-            let (term, record) = (now.term, encode(&record, self.args.directory.record_format()));
+            let term = now.term;
+            let record = encode(&record, self.args.directory.record_format());
             return Some(tokio::spawn(async move {
                 match journal.append_in(term, vec![record]).await {
                     Ok(_) => tracing::info!(voters = wanted, "the cluster is bootstrapped"),

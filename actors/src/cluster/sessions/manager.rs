@@ -282,7 +282,8 @@ impl Manager {
     }
 
     fn opened(&mut self, session: NodeServerSessionInformation) {
-        let (actor, label) = (session.actor, session.peer_addr);
+        let actor = session.actor;
+        let label = session.peer_addr;
         let id = actor.get_id();
         self.sessions.insert(id, Session { actor, label, name: None, ready: false });
     }

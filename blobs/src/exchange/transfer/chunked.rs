@@ -48,7 +48,9 @@ impl Transfer<'_> {
         let Some(recipe) = Recipe::decode(&text).filter(|it| it.bytes() <= BLOB_BYTES_MAX) else {
             return Ok(Pulled::Never("sent an invalid list of chunks".to_owned()));
         };
-        let (digest, durable, recipe) = (self.order.digest, self.order.durable, Arc::new(recipe));
+        let digest = self.order.digest;
+        let durable = self.order.durable;
+        let recipe = Arc::new(recipe);
         let owned = || (Arc::clone(&self.exchange.blobs), Arc::clone(&recipe));
         let [(blobs, listed), (store, whole)] = [owned(), owned()];
         let missing = blocking(move || Ok(blobs.begin_chunks(digest, &listed))).await?;
@@ -78,7 +80,8 @@ impl Transfer<'_> {
         run: &[(u64, Chunk)],
     ) -> Result<Option<Pulled>, BlobError> {
         let peers = self.exchange.peers.as_ref().expect("a peer has sent the recipe");
-        let (address, patience) = (&self.sources[place].address, self.patience());
+        let address = &self.sources[place].address;
+        let patience = self.patience();
         let bytes: u64 = run.iter().map(|(_, chunk)| chunk.bytes).sum();
         let headers = [("range", format!("bytes={}-", run[0].0)), (LIMIT, bytes.to_string())];
         let path = format!("/v1/blobs/{}", self.order.digest);
@@ -93,7 +96,8 @@ impl Transfer<'_> {
                 let why = filled.err().unwrap_or_else(|| "ended too early".to_owned());
                 return Ok(Some(Pulled::Stopped(why)));
             }
-            let (data, blobs) = (buffer.split_to(bytes as usize), Arc::clone(&self.exchange.blobs));
+            let data = buffer.split_to(bytes as usize);
+            let blobs = Arc::clone(&self.exchange.blobs);
             match blocking(move || blobs.put_chunk(digest, &data)).await {
                 Err(error @ BlobError::Mismatch { .. }) => {
                     return Ok(Some(Pulled::Never(format!("sent corrupt data: {error}"))));

@@ -38,7 +38,8 @@ impl Coordinator {
         let mates: Vec<(NodeId, &Host)> =
             self.hosts.iter().filter(|(_, host)| study.suits(host)).collect();
         if mates.is_empty() {
-            let (class, others) = (study.class(), self.hosts.iter().count());
+            let class = study.class();
+            let others = self.hosts.iter().count();
             return vec![Cause::NoNodeOfClass { class, others }];
         }
         if !mates.iter().any(|(_, host)| study.fits_on(host)) {
@@ -163,8 +164,8 @@ impl Coordinator {
         if slots == 0 {
             let draining = mates.iter().filter(|(_, host)| host.draining).map(|(id, _)| *id);
             let silent = mates.iter().filter(|(_, host)| host.suspected && !host.draining);
-            let (draining, silent) =
-                (self.names_of(draining), self.names_of(silent.map(|(id, _)| *id)));
+            let draining = self.names_of(draining);
+            let silent = self.names_of(silent.map(|(id, _)| *id));
             return Some(Cause::NoOpenNode { draining, silent });
         }
         let is_mate = |node: NodeId| mates.iter().any(|(id, _)| *id == node);
@@ -183,7 +184,8 @@ impl Coordinator {
     fn slow_unit(&self, engine: &Engine) -> Option<Cause> {
         let (attempt, since, usual_millis) = engine.longest()?;
         let millis = self.now.millis_since(since);
-        let (unit, node) = (attempt.unit, self.name(attempt.slot.node));
+        let unit = attempt.unit;
+        let node = self.name(attempt.slot.node);
         let slow = millis > PATIENCE * usual_millis;
         slow.then_some(Cause::SlowUnit { unit, node, millis, usual_millis })
     }

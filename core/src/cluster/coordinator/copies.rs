@@ -243,10 +243,15 @@ impl Coordinator {
         if review {
             let all: Vec<_> =
                 self.studies.all().map(|(id, study)| (id, study.states_to_copy())).collect();
-            all.into_iter().for_each(|(id, states)| self.want_states(id, states));
-            self.studies.live_ids().into_iter().for_each(|id| self.want_data(id));
+            for (id, states) in all {
+                self.want_states(id, states);
+            }
+            for id in self.studies.live_ids() {
+                self.want_data(id);
+            }
         }
-        let (studies, reserved) = (&self.studies, &self.reserved);
+        let studies = &self.studies;
+        let reserved = &self.reserved;
         let is_needed = |blob: &Digest| reserved.contains(blob) || studies.need(blob);
         for copy in self.copies.order(&self.hosts, is_needed, self.now) {
             if let ClusterCommand::Copy { node, .. } = &copy {
@@ -280,7 +285,9 @@ impl Coordinator {
     pub(super) fn retry_copies(&mut self) {
         while let Some(blob) = self.copies.pop_due(self.now) {
             for id in self.studies.live_ids() {
-                self.studies.engine_mut(id).into_iter().for_each(|it| it.copy_failed(&blob));
+                if let Some(it) = self.studies.engine_mut(id) {
+                    it.copy_failed(&blob);
+                }
             }
             let data_of = self.studies.live().find(|(_, study)| study.has_data(&blob));
             if let Some(id) = data_of.map(|(id, _)| id) {
@@ -330,7 +337,8 @@ impl Coordinator {
         let everybody = nodes.flat_map(|node| manifest.shared().map(move |blob| (node, blob)));
         for (node, Blob { digest: blob, .. }) in placed.chain(everybody) {
             if self.hosts.get(node).is_some_and(|host| !host.holds(blob)) {
-                let (blob, purpose) = (*blob, Purpose::Data);
+                let blob = *blob;
+                let purpose = Purpose::Data;
                 self.copies.want(Wanted { node, blob, durable: true, purpose, study });
             }
         }

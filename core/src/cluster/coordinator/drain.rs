@@ -34,7 +34,8 @@ impl Coordinator {
     pub fn drain_warnings(&self, node: NodeId) -> Vec<String> {
         let Some(host) = self.hosts.get(node) else { return Vec::new() };
         let warning = |study: &LedStudy| {
-            let (spec, own) = (&study.study().creation.spec, self.name(node));
+            let spec = &study.study().creation.spec;
+            let own = self.name(node);
             let is_able = |(id, it): &(NodeId, &Host)| {
                 *id != node && it.can_run(spec) && !study.quarantined.contains(id)
             };

@@ -16,11 +16,13 @@ impl Coordinator {
     pub(super) fn note_exclusions(&mut self, id: StudyId) {
         let Some(led) = self.studies.live_one(id) else { return };
         let study = || led.study().creation.spec.name.clone();
-        let (mut quarantined, mut news) = (BTreeSet::new(), Vec::new());
+        let mut quarantined = BTreeSet::new();
+        let mut news = Vec::new();
         for (node, error) in led.study().health.quarantined() {
             quarantined.insert(node);
             if !led.quarantined.contains(&node) {
-                let (name, error) = (self.name(node), error.to_owned());
+                let name = self.name(node);
+                let error = error.to_owned();
                 news.push(Happening::NodeQuarantined { study: study(), name, error });
             }
         }
@@ -30,13 +32,16 @@ impl Coordinator {
         let slow = led.engine().into_iter().flat_map(|engine| engine.slow_nodes());
         let slow: Vec<(NodeId, f64)> = slow.filter(|(node, _)| !led.slow.contains(node)).collect();
         for (node, slowness) in &slow {
-            let (name, times) = (self.name(*node), slowness.round() as u32);
+            let name = self.name(*node);
+            let times = slowness.round() as u32;
             news.push(Happening::NodeSlow { study: study(), name, times });
         }
         if let Some(led) = self.studies.get_mut(id) {
             led.quarantined = quarantined;
             led.slow.extend(slow.into_iter().map(|(node, _)| node));
         }
-        news.into_iter().for_each(|what| self.note(what, None));
+        for what in news {
+            self.note(what, None);
+        }
     }
 }

@@ -169,7 +169,9 @@ impl Coordinator {
     pub(super) fn abandon(&mut self, blob: Digest) {
         if !self.is_needed(&blob) {
             let holders = self.hosts.holders(&blob).map(|(id, _)| id);
-            holders.for_each(|node| self.garbage.suspect(node, blob, self.now));
+            for node in holders {
+                self.garbage.suspect(node, blob, self.now);
+            }
         }
     }
 

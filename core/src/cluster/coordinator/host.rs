@@ -158,7 +158,9 @@ impl Hosts {
     pub(super) fn remove(&mut self, node: NodeId) -> Option<Host> {
         let host = self.hosts.remove(&node)?;
         self.slots -= host.slots as usize;
-        host.held.keys().for_each(|blob| self.unlist(node, blob));
+        for blob in host.held.keys() {
+            self.unlist(node, blob);
+        }
         Some(host)
     }
 
@@ -231,7 +233,7 @@ mod tests {
         assert_eq!(of(&hosts), [vec![3, 1], vec![2, 1]]);
         assert_eq!(hosts.remove_blob(NodeId(3), &blob("a")), Some(Stamp(5)));
         assert!(hosts.meet(NodeId(2), host(1)));
-        assert!(hosts.hold(NodeId(2), &blob("b")), "it is the same life");
+        assert!(hosts.hold(NodeId(2), &blob("b")), "it is the same incarnation");
         hosts.meet(NodeId(2), host(2));
         hosts.add_blob(NodeId(2), blob("a"), Stamp(1));
         hosts.remove(NodeId(1));
@@ -242,7 +244,8 @@ mod tests {
 
     #[test]
     fn only_what_is_not_known_of_a_node_is_news() {
-        let (mut hosts, node) = (Hosts::default(), NodeId(1));
+        let mut hosts = Hosts::default();
+        let node = NodeId(1);
         let blob = |first| Digest([first; 32]);
         hosts.meet(node, Host::new(1, 1, blob(0), 0, false));
         for (first, stamp) in [(2, 5), (4, 5), (6, 5), (8, 5)] {

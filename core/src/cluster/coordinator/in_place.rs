@@ -31,9 +31,11 @@ impl Coordinator {
         let can_run = |room: &&Room| self.hosts.get(room.node).is_none_or(|host| host.slots > 0);
         let rooms: Vec<&Room> = rooms.iter().filter(can_run).collect();
         let mut left: BTreeMap<NodeId, u64> = rooms.iter().map(|it| (it.node, it.bytes)).collect();
-        let (partitions, mut changed) = (placement.len(), false);
+        let partitions = placement.len();
+        let mut changed = false;
         for (at, holders) in placement.iter_mut().enumerate() {
-            let (blobs, before) = (manifest.partition(at), holders.len());
+            let blobs = manifest.partition(at);
+            let before = holders.len();
             let lacks = |node: NodeId| {
                 let missing = blobs.clone().filter(|blob| !self.hosts.hold(node, &blob.digest));
                 missing.fold(None, |sum, blob| Some(sum.unwrap_or(0) + blob.bytes))

@@ -59,7 +59,8 @@ impl LedStudy {
         }
         let class = Digest([0; 32]);
         let quarantined = study.health.quarantined().map(|(node, _)| node).collect();
-        let (state, wanted) = (State::Still(Box::new(study)), Wanted::Running);
+        let state = State::Still(Box::new(study));
+        let wanted = Wanted::Running;
         let label = Label::default();
         Self {
             state,
@@ -144,7 +145,7 @@ impl LedStudy {
         match &self.state {
             State::Live(engine) => engine.study(),
             State::Still(study) => study,
-            State::Moving => unreachable!("a study moves within one call"),
+            State::Moving => unreachable!("a transition completes within one call"),
         }
     }
 
@@ -229,7 +230,8 @@ impl LedStudy {
     /// The blobs that must stay replicated after it has ended: the best checkpoints, the test rows
     /// and the code.
     fn lasting(&self) -> impl Iterator<Item = Digest> {
-        let (study, manifest) = (self.study(), &self.study().creation.manifest);
+        let study = self.study();
+        let manifest = &self.study().creation.manifest;
         // The placeholder for a program's data cannot be recreated from any source.
         let stand_in = study.creation.spec.workload().keeps_slots().then_some(&manifest.validation);
         let data =

@@ -51,7 +51,8 @@ impl Coordinator {
         let Event::UnitFailed(attempt, Failure::StateUnusable { state, detail }) = &event else {
             return event;
         };
-        let (node, state) = (attempt.slot.node, *state);
+        let node = attempt.slot.node;
+        let state = *state;
         if !self.is_under_way(study, attempt) || attempt.input != Some(state) {
             return event;
         }
@@ -84,7 +85,8 @@ impl Coordinator {
         else {
             return;
         };
-        let (node, has_shards) = (attempt.slot.node, led.manifest().shards.is_some());
+        let node = attempt.slot.node;
+        let has_shards = led.manifest().shards.is_some();
         let blobs: Vec<Digest> =
             led.manifest().blobs_of(attempt.unit.step).map(|blob| blob.digest).collect();
         for blob in &blobs {
@@ -105,7 +107,9 @@ impl Coordinator {
         let shares = |led: &LedStudy| blobs.iter().any(|blob| led.has_data(blob));
         let others = self.studies.live().filter(|(id, led)| *id != study && shares(led));
         let others: Vec<StudyId> = others.map(|(id, _)| id).collect();
-        others.into_iter().for_each(|id| self.offer_anew(id, node));
+        for id in others {
+            self.offer_anew(id, node);
+        }
     }
 
     fn is_under_way(&self, study: StudyId, attempt: &Try) -> bool {

@@ -45,7 +45,8 @@ impl Coordinator {
         if !leaves && self.names.get(&node) != Some(&name) {
             self.names.retain(|_, known| *known != name);
             self.names.insert(node, name.clone());
-            let (name, at) = (name.clone(), self.now);
+            let name = name.clone();
+            let at = self.now;
             self.decided.push(ClusterRecord::NodeNamed { node, name, at });
         }
         self.note(Happening::NodeJoined { node, boot, name }, None);
@@ -61,14 +62,18 @@ impl Coordinator {
         });
         self.garbage.reported(node, self.now);
         self.copies.end(node, |blob| self.hosts.hold(node, blob));
-        held.iter().for_each(|(blob, _)| self.copies.forget_failures(blob));
+        for (blob, _) in held.iter() {
+            self.copies.forget_failures(blob);
+        }
         // The submitter may have uploaded it again because no copy was intact.
         let is_data = |blob| self.studies.live().any(|(_, study)| study.has_data(blob));
         let brings_data = same && held.iter().any(|(blob, _)| is_data(blob));
         for id in self.studies.live_ids() {
             self.introduce(id, node, &held);
             let told = told.iter().filter(|(study, _)| *study == id);
-            told.for_each(|(_, event)| self.tell(id, event.clone()));
+            for (_, event) in told {
+                self.tell(id, event.clone());
+            }
         }
         for (blob, _) in held {
             if !self.is_needed(&blob) {
@@ -89,7 +94,9 @@ impl Coordinator {
         let news = news.filter(|state| !engine.knows_copy(node, state));
         let kept = news.filter(|state| engine.keeps(state));
         let kept: Vec<Digest> = kept.collect();
-        kept.into_iter().for_each(|state| self.tell(id, Event::StateStored { node, state }));
+        for state in kept {
+            self.tell(id, Event::StateStored { node, state });
+        }
     }
 
     /// A node that has lost its disk returns with the same name and a new id. Its earlier
@@ -98,7 +105,9 @@ impl Coordinator {
         let named = self.hosts.iter().filter(|(id, host)| *id != node && host.boot < boot);
         let named = named.filter(|(id, _)| self.names.get(id).is_some_and(|known| known == name));
         let earlier: Vec<(NodeId, u64)> = named.map(|(id, host)| (id, host.boot)).collect();
-        earlier.into_iter().for_each(|(id, boot)| self.node_left(id, boot));
+        for (id, boot) in earlier {
+            self.node_left(id, boot);
+        }
     }
 
     pub(super) fn node_suspected(&mut self, node: NodeId, suspected: bool) {
@@ -183,7 +192,8 @@ impl Coordinator {
         let (Some(study), Some(host)) = (self.studies.get(id), self.hosts.get(node)) else {
             return;
         };
-        let (draining, suspected) = (host.draining, host.suspected);
+        let draining = host.draining;
+        let suspected = host.suspected;
         let class = host.numerics;
         let is_archive = self.archive == Some(node);
         // Its copies count whatever its numerics class is.

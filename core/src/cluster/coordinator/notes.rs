@@ -130,7 +130,8 @@ impl Notes {
     fn next_repetition(&mut self, now: Moment) -> Option<Entry> {
         let topic = self.due.pop_due(now)?;
         let lately = self.topics.get_mut(&topic)?;
-        let (held, last) = (lately.held, lately.last.take());
+        let held = lately.held;
+        let last = lately.last.take();
         // Assume that the repetition continues, so the next window gets only a summary.
         *lately = Lately { since: now, noted: NOTED_MAX, held: 0, last: None };
         let (at, what) = last?;

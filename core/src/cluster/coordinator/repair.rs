@@ -51,16 +51,20 @@ impl Coordinator {
             if let Some(placement) = self.placed_anew(study, &self.rooms_of(study), &absent) {
                 self.decided
                     .push(ClusterRecord::Placed { study: id, placement: placement.clone() });
-                self.studies.get_mut(id).expect("it was there").place(placement);
+                self.studies.get_mut(id).expect("the study is live").place(placement);
                 moved.push(id);
             }
         }
         for id in moved {
             let study = self.studies.get(id).map(|it| it.study().creation.spec.name.clone());
-            study.into_iter().for_each(|study| self.note(Happening::DataMoved { study }, None));
+            if let Some(study) = study {
+                self.note(Happening::DataMoved { study }, None);
+            }
             self.want_data(id);
             self.review_placements();
-            self.hosts.nodes().collect::<Vec<_>>().iter().for_each(|it| self.offer_anew(id, *it));
+            for it in self.hosts.nodes().collect::<Vec<_>>().iter() {
+                self.offer_anew(id, *it);
+            }
         }
         self.review_downloads();
         self.find_misplaced_data();
@@ -93,7 +97,8 @@ impl Coordinator {
             return None;
         }
         let manifest = study.manifest();
-        let (replicas, sizes) = (self.replicas_of(manifest), sizes_of(manifest));
+        let replicas = self.replicas_of(manifest);
+        let sizes = sizes_of(manifest);
         let holds = |at: usize, node: NodeId| {
             self.hosts.get(node).is_some_and(|host| host.holds_all(manifest.partition(at)))
         };

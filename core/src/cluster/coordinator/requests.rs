@@ -85,7 +85,7 @@ impl Coordinator {
         let Some(study) = self.studies.get_mut(id) else { return };
         study.wanted = wanted;
         let pauses = study.study().phase == Phase::Running || wanted == Wanted::Cancelled;
-        if let Some(event) = wanted.event().filter(|_| pauses) {
+        if pauses && let Some(event) = wanted.event() {
             self.tell(id, event);
         }
     }

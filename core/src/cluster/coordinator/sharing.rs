@@ -37,13 +37,16 @@ impl Coordinator {
             let bounds = Bounds { units_max: shares[id], contended, ..Bounds::default() };
             self.offer_slots(*id, bounds, awaited);
         }
-        order.into_iter().for_each(|id| self.offer_slots(id, Bounds::default(), awaited));
+        for id in order {
+            self.offer_slots(id, Bounds::default(), awaited);
+        }
     }
 
     /// If other studies' trials leave no node with enough resources for this one, picks a node on
     /// which they must start no more. Otherwise small requests would starve a large one.
     fn awaited_node(&self, id: StudyId) -> Option<NodeId> {
-        let (request, mut first) = (self.studies.get(id)?.request()?, None);
+        let request = self.studies.get(id)?.request()?;
+        let mut first = None;
         for (node, host) in self.hosts.iter().filter(|(_, host)| !host.draining && host.slots > 0) {
             let Some(capacity) = host.capacity.filter(|it| it.fits(&request, &[]) > 0) else {
                 continue;
@@ -97,7 +100,9 @@ impl Coordinator {
     }
 
     pub(super) fn tell_all(&mut self, event: &Event) {
-        self.studies.live_ids().into_iter().for_each(|id| self.tell(id, event.clone()));
+        for id in self.studies.live_ids() {
+            self.tell(id, event.clone());
+        }
     }
 
     /// Passes an event to a study's engine. New units start only later, when the slots are shared.
@@ -131,7 +136,9 @@ impl Coordinator {
             }
             for other in self.studies.live_ids().into_iter().filter(|other| *other != id) {
                 let engine = self.studies.engine_mut(other);
-                engine.into_iter().for_each(|it| it.slot_taken(slot, taken, self.now));
+                if let Some(it) = engine {
+                    it.slot_taken(slot, taken, self.now);
+                }
             }
         }
     }
@@ -139,7 +146,9 @@ impl Coordinator {
     /// Tells a newly activated study which slots the others occupy.
     pub(super) fn tell_taken_slots(&mut self, id: StudyId) {
         let Some(engine) = self.studies.engine_mut(id) else { return };
-        self.slots.keys().for_each(|slot| engine.slot_taken(*slot, true, self.now));
+        for slot in self.slots.keys() {
+            engine.slot_taken(*slot, true, self.now);
+        }
     }
 
     /// Whether nothing runs on a node any more.

@@ -39,7 +39,9 @@ impl Studies {
     }
 
     fn count(&mut self, kept: BTreeSet<Digest>) {
-        kept.into_iter().for_each(|blob| *self.kept.entry(blob).or_default() += 1);
+        for blob in kept {
+            *self.kept.entry(blob).or_default() += 1;
+        }
     }
 
     /// Drops a study's engine if the study has ended.

@@ -154,7 +154,7 @@ impl World {
                     let node = start.attempt.slot.node;
                     if let Some(input) = start.attempt.input {
                         let has = |id: &NodeId| self.nodes[id].blobs.contains(&input);
-                        assert!(sources.iter().any(has), "{input} is where it is said to be");
+                        assert!(sources.iter().any(has), "a listed source holds {input}");
                     }
                     let fake = self.nodes.get_mut(&node).unwrap();
                     if fake.alive {
@@ -310,7 +310,9 @@ fn a_new_leader_goes_on_from_the_catalog_and_what_the_nodes_have() {
         let now = Moment(world.now);
         world.coordinator = Coordinator::new(&world.catalog, Term(term), CLASS, 2, now);
         world.obey();
-        (1..=3).for_each(|id| world.join(NodeId(id)));
+        for id in 1..=3 {
+            world.join(NodeId(id));
+        }
     }
     world.finish();
     assert_eq!(world.last_states(study), alone);
@@ -332,7 +334,8 @@ fn studies_share_the_slots_by_priority_and_leave_none_idle() {
     }
     let units =
         |study| world.units.iter().filter(|((id, _), _)| *id == study).map(|(_, n)| n).sum();
-    let (low, high): (u32, u32) = (units(low), units(high));
+    let low: u32 = units(low);
+    let high: u32 = units(high);
     assert!((2.0..4.5).contains(&(f64::from(high) / f64::from(low))), "{high} to {low}");
 }
 
@@ -492,7 +495,9 @@ fn what_users_want_outlives_the_leader_they_told() {
         let now = Moment(world.now);
         world.coordinator = Coordinator::new(&world.catalog, Term(2), CLASS, 2, now);
         world.obey();
-        (1..=3).for_each(|id| world.join(NodeId(id)));
+        for id in 1..=3 {
+            world.join(NodeId(id));
+        }
         for _ in 0..40 {
             world.step();
         }

@@ -52,7 +52,9 @@ impl Rates {
         let weights = (1..=population / 2).map(|place| middle - libm::log(place as f64));
         let mut weights: Vec<f64> = weights.collect();
         let sum: f64 = weights.iter().sum();
-        weights.iter_mut().for_each(|weight| *weight /= sum);
+        for weight in weights.iter_mut() {
+            *weight /= sum;
+        }
         let mass = 1.0 / dot(&weights, &weights);
         let c_sigma = (mass + 2.0) / (n + mass + 5.0);
         let c_1 = 2.0 / ((n + 1.3) * (n + 1.3) + mass);
@@ -125,7 +127,9 @@ impl Distribution {
         let normal: Vec<f64> = self.mean.iter().map(|_| dice.normal()).collect();
         let mut point = self.mean.clone();
         add(&mut point, self.step, &self.factor.times(&normal));
-        point.iter_mut().for_each(|at| *at = 1.0 - (1.0 - at.rem_euclid(2.0)).abs());
+        for at in point.iter_mut() {
+            *at = 1.0 - (1.0 - at.rem_euclid(2.0)).abs();
+        }
         point
     }
 
@@ -142,9 +146,13 @@ impl Distribution {
         let best = ranked.iter().take(self.rates.weights.len());
         let ways: Vec<Vec<f64>> = best.map(|point| self.way_to(point)).collect();
         let mut way = vec![0.0; self.mean.len()];
-        ways.iter().zip(&self.rates.weights).for_each(|(to, weight)| add(&mut way, *weight, to));
+        for (to, weight) in ways.iter().zip(&self.rates.weights) {
+            add(&mut way, *weight, to);
+        }
         add(&mut self.mean, self.step, &way);
-        self.mean.iter_mut().for_each(|at| *at = at.clamp(0.0, 1.0));
+        for at in &mut self.mean {
+            *at = at.clamp(0.0, 1.0);
+        }
         self.generation += 1;
         let is_steady = self.follow(&way);
         self.turn(&ways, is_steady);
@@ -174,7 +182,9 @@ impl Distribution {
         }
         let round = self.factor.solve(&way);
         let far = libm::sqrt(dot(&round, &round)) / (libm::sqrt(n) + 2.0 * n / (n + 2.0));
-        way.iter_mut().for_each(|to| *to /= far.max(1.0));
+        for to in way.iter_mut() {
+            *to /= far.max(1.0);
+        }
         way
     }
 
@@ -184,12 +194,16 @@ impl Distribution {
         let Rates { mass, c_sigma, c_c, .. } = self.rates;
         let n = self.mean.len() as f64;
         let (round, path) = &mut self.paths;
-        round.iter_mut().for_each(|at| *at *= 1.0 - c_sigma);
+        for at in round.iter_mut() {
+            *at *= 1.0 - c_sigma;
+        }
         let share = libm::sqrt(c_sigma * (2.0 - c_sigma) * mass);
         add(round, share, &self.factor.solve(way));
         let begun = 1.0 - libm::pow(1.0 - c_sigma, f64::from(2 * self.generation));
         let is_steady = dot(round, round) / begun / n < 2.0 + 4.0 / (n + 1.0);
-        path.iter_mut().for_each(|at| *at *= 1.0 - c_c);
+        for at in path.iter_mut() {
+            *at *= 1.0 - c_c;
+        }
         if is_steady {
             add(path, libm::sqrt(c_c * (2.0 - c_c) * mass), way);
         }

@@ -115,7 +115,9 @@ impl<'a> Candidates<'a> {
     /// coordinate.
     fn modelled(&self, point: &[f64]) -> Point {
         let mut settled = self.ask.settled(point);
-        settled.extend(self.has_epochs.then_some(1.0));
+        if self.has_epochs {
+            settled.push(1.0);
+        }
         settled
     }
 
@@ -145,7 +147,8 @@ impl<'a> Candidates<'a> {
 
     /// Optimises the continuous coordinates with L-BFGS.
     fn slide(&self, start: Scored) -> Scored {
-        let (mut point, mut modelled) = (start.point.clone(), self.modelled(&start.point));
+        let mut point = start.point.clone();
+        let mut modelled = self.modelled(&start.point);
         let is_free = |at: &usize| {
             let domain = self.domains[*at];
             let has_many = domain.values_len().is_none_or(|len| len > FEW);
@@ -168,7 +171,9 @@ impl<'a> Candidates<'a> {
             let (score, slope) = self.scores.slope_at(&modelled);
             (-score, free.iter().map(|at| -slope[*at]).collect())
         });
-        free.iter().zip(found).for_each(|(at, value)| point[*at] = value);
+        for (at, value) in free.iter().zip(found) {
+            point[*at] = value;
+        }
         self.better(start, point)
     }
 

@@ -118,7 +118,8 @@ impl Fit<'_> {
 
     fn try_cost(&self, settings: &[f64]) -> Option<Slope> {
         let (scales, rest) = settings.split_at(self.squares.len());
-        let (noise, warp) = (libm::exp(rest[0]), Warp::new(rest[1]));
+        let noise = libm::exp(rest[0]);
+        let warp = Warp::new(rest[1]);
         let len = self.outputs.len();
         let weights: Vec<f64> = scales.iter().map(|scale| libm::exp(-2.0 * scale)).collect();
         let mut distances = vec![0.0; len * (len + 1) / 2];
@@ -159,7 +160,9 @@ impl Fit<'_> {
             part[row] = 0.0;
             at += row + 1;
         }
-        by_cell.iter_mut().zip(&slopes).for_each(|(cell, slope)| *cell *= slope);
+        for (cell, slope) in by_cell.iter_mut().zip(&slopes) {
+            *cell *= slope;
+        }
         let mut slope: Vec<f64> = self
             .squares
             .iter()
@@ -177,7 +180,9 @@ impl Fit<'_> {
             cost += 0.5 * off * off;
             slope[at] += off / spread;
         };
-        (0..scales.len()).for_each(|at| prior(at, self.usual, self.spread));
+        for at in 0..scales.len() {
+            prior(at, self.usual, self.spread);
+        }
         prior(scales.len(), NOISE.0, NOISE.1);
         prior(scales.len() + 1, 0.0, WARP_SPREAD);
         Some((cost, slope))

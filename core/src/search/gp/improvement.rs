@@ -69,7 +69,8 @@ mod tests {
         for function in [log_gain, log_probability] {
             for z in [-1e6, -300.0, -25.01, -24.99, -3.0, -0.1, 0.1, 3.0, 8.0] {
                 let step = 1e-5 * f64::max(1.0, -z);
-                let (up, down) = (function(z + step).0, function(z - step).0);
+                let up = function(z + step).0;
+                let down = function(z - step).0;
                 let slope = function(z).1;
                 let found = (up - down) / (2.0 * step);
                 assert!((slope - found).abs() < 1e-4 * slope.abs() + 1e-9, "{z}: {slope} {found}");

@@ -89,7 +89,8 @@ mod tests {
         assert_eq!(matern(0.0).0, 1.0);
         let alike: Vec<f64> = (0..50).map(|far| matern(f64::from(far)).0).collect();
         assert!(alike.is_sorted_by(|a, b| a > b));
-        let (up, down) = (matern(0.7 + 1e-6).0, matern(0.7 - 1e-6).0);
+        let up = matern(0.7 + 1e-6).0;
+        let down = matern(0.7 - 1e-6).0;
         assert!(((up - down) / 2e-6 - matern(0.7).1).abs() < 1e-6);
     }
 }

@@ -116,14 +116,17 @@ fn ended<'a>(ask: &Ask<'a>) -> Vec<Ended<'a>> {
         Outcome::Pending => None,
         Outcome::Failed => Some(Ended { point, cost: None, fault: 1.0, epochs: 0 }),
         Outcome::Measured(measured) => {
-            let (cost, fault) = (costs.next(), faults.next().unwrap_or_default());
+            let cost = costs.next();
+            let fault = faults.next().unwrap_or_default();
             Some(Ended { point, cost, fault, epochs: measured.epochs })
         }
     };
     let mut ended: Vec<Ended<'a>> = ask.history.all().filter_map(trial).collect();
     // A failed trial would have failed at any fidelity.
     let most = ended.iter().map(|trial| trial.epochs).max().unwrap_or_default();
-    ended.iter_mut().filter(|trial| trial.cost.is_none()).for_each(|trial| trial.epochs = most);
+    for trial in ended.iter_mut().filter(|trial| trial.cost.is_none()) {
+        trial.epochs = most;
+    }
     ended
 }
 

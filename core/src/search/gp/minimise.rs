@@ -102,7 +102,9 @@ impl Minimise<'_> {
         let free: Vec<bool> =
             zipped.map(|((at, slope), bounds)| free((at, slope, bounds))).collect();
         let keep = |way: &mut Vec<f64>| {
-            way.iter_mut().zip(&free).for_each(|(way, free)| *way *= f64::from(u8::from(*free)));
+            for (way, free) in way.iter_mut().zip(&free) {
+                *way *= f64::from(u8::from(*free));
+            }
         };
         let mut way: Vec<f64> = slope.iter().map(|slope| -slope).collect();
         keep(&mut way);
@@ -115,12 +117,16 @@ impl Minimise<'_> {
         match memory.front() {
             Some(last) => {
                 let scale = last.product / dot(&last.bend, &last.bend);
-                way.iter_mut().for_each(|way| *way *= scale);
+                for way in way.iter_mut() {
+                    *way *= scale;
+                }
             }
             None => {
                 let share = |(way, (low, high)): (&f64, &(f64, f64))| way.abs() / (high - low);
                 let most = way.iter().zip(self.bounds).map(share).fold(1e-300, f64::max);
-                way.iter_mut().for_each(|way| *way *= self.first / most);
+                for way in way.iter_mut() {
+                    *way *= self.first / most;
+                }
             }
         }
         for (past, share) in memory.iter().zip(shares).rev() {
@@ -138,7 +144,8 @@ mod tests {
 
     /// The Rosenbrock function, whose minimum is at (1, 1).
     fn valley(at: &[f64]) -> Slope {
-        let (x, y) = (at[0], at[1]);
+        let x = at[0];
+        let y = at[1];
         let off = y - x * x;
         let slope = vec![-400.0 * x * off - 2.0 * (1.0 - x), 200.0 * off];
         (100.0 * off * off + (1.0 - x) * (1.0 - x), slope)

@@ -50,7 +50,9 @@ impl Model {
         let factor = &model.factor;
         let ones = factor.solve_transposed(factor.solve(&vec![1.0; centred.len()]));
         model.mean = dot(&ones, &centred) / ones.iter().sum::<f64>();
-        centred.iter_mut().for_each(|output| *output -= model.mean);
+        for output in centred.iter_mut() {
+            *output -= model.mean;
+        }
         model.solved = factor.solve_transposed(factor.solve(&centred));
         let square = dot(&centred, &model.solved).max(1e-12);
         model.deviation = libm::sqrt(square / centred.len() as f64);
@@ -114,7 +116,9 @@ impl Model {
         let mut shares = self.factor.solve_transposed(known);
         // The variance is 1 - kᵀ K⁻¹ k.
         let per = -by_deviation * self.deviation * self.deviation / expected.deviation;
-        shares.iter_mut().for_each(|share| *share *= per);
+        for share in shares.iter_mut() {
+            *share *= per;
+        }
         add(&mut shares, by_mean, &self.solved);
         let mut slope = vec![0.0; point.len()];
         for ((other, share), fall) in self.points.iter().zip(shares).zip(falls) {
@@ -140,7 +144,8 @@ mod tests {
     #[test]
     fn what_was_measured_is_expected_and_sure() {
         let model = model();
-        let (there, elsewhere) = (model.at(&[0.1, 0.2]), model.at(&[0.1, 0.9]));
+        let there = model.at(&[0.1, 0.2]);
+        let elsewhere = model.at(&[0.1, 0.9]);
         assert!((there.mean - 0.0).abs() < 0.01, "{there:?}");
         assert!(there.deviation < 0.1 * elsewhere.deviation, "{there:?} {elsewhere:?}");
     }

@@ -32,7 +32,8 @@ pub(super) struct Scores {
 impl Scores {
     /// Fits the models; `None` if the data is uninformative.
     pub(super) fn new(axes: &[Axis], knowledge: &Knowledge) -> Option<Self> {
-        let (objective, faults) = (objective(axes, knowledge), faults(axes, knowledge));
+        let objective = objective(axes, knowledge);
+        let faults = faults(axes, knowledge);
         (objective.is_some() || faults.is_some()).then_some(Self { objective, faults })
     }
 
@@ -55,7 +56,8 @@ impl Scores {
 
     /// The acquisition value and its gradient.
     pub(super) fn slope_at(&self, point: &[f64]) -> (f64, Vec<f64>) {
-        let (mut score, mut slope) = (0.0, vec![0.0; point.len()]);
+        let mut score = 0.0;
+        let mut slope = vec![0.0; point.len()];
         let mut take = |(value, slope): (f64, (f64, f64))| {
             score += value;
             slope
@@ -81,13 +83,16 @@ fn objective(axes: &[Axis], knowledge: &Knowledge) -> Option<(Model, f64)> {
     if costs.points.len() < RESULTS_MIN || !knowledge.usable.contains(&true) {
         return None;
     }
-    let (mut known, mut failed) = (costs.clone(), knowledge.failed.as_slice());
+    let mut known = costs.clone();
+    let mut failed = knowledge.failed.as_slice();
     if !knowledge.is_legacy {
         let mut sorted = costs.outputs.clone();
         sorted.sort_by(f64::total_cmp);
         // At least 1, the median, also where most results tie for the best.
         let poor = sorted[((sorted.len() - 1) as f64 * FAILED_QUANTILE) as usize].max(1.0);
-        std::mem::take(&mut failed).iter().for_each(|point| known.push(point.clone(), poor));
+        for point in std::mem::take(&mut failed).iter() {
+            known.push(point.clone(), poor);
+        }
     }
     let mut model =
         Model::new(axes, &Settings::learned(axes, &known, true, prior(knowledge)), &known);

@@ -43,7 +43,8 @@ impl Kernels {
         let width = widening * width.max(SPACING_SHARE / (known + 1.0));
         // The neighbours of a discrete value always stay within reach.
         let width = width.max(count.map_or(0.0, |count| 0.5 / count));
-        let (slope, height) = (FRAC_1_SQRT_2 / width, -libm::log(width * libm::sqrt(TAU)));
+        let slope = FRAC_1_SQRT_2 / width;
+        let height = -libm::log(width * libm::sqrt(TAU));
         let kernels = own.iter().map(|at| Kernel::new(*at, slope, height)).collect();
         Self::Normal { width, kernels }
     }
@@ -58,7 +59,8 @@ impl Kernels {
                 }
             }
             Self::Values { count, any, own } => {
-                let (same, other) = (libm::log((1.0 - any) * count + any), libm::log(*any));
+                let same = libm::log((1.0 - any) * count + any);
+                let other = libm::log(*any);
                 for (log, own) in logs.iter_mut().zip(own).filter(|(_, own)| !own.is_nan()) {
                     *log += if (own - at).abs() * count < 0.5 { same } else { other };
                 }
@@ -86,7 +88,8 @@ impl Kernel {
         if middle.is_nan() {
             return Self { middle: 0.0, slope: 0.0, height: 0.0 };
         }
-        let (left, right) = (middle * slope, (1.0 - middle) * slope);
+        let left = middle * slope;
+        let right = (1.0 - middle) * slope;
         if left.min(right) > FAR {
             return Self { middle, slope, height };
         }

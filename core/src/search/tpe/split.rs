@@ -45,7 +45,9 @@ impl<'a> Split<'a> {
         let best = best(&results, share.min(GOOD_MAX));
         let mean = best.iter().map(|(_, weight)| weight).sum::<f64>() / best.len() as f64;
         let mut is_good = vec![false; points.len()];
-        best.iter().for_each(|(at, _)| is_good[results[*at].0] = true);
+        for (at, _) in best.iter() {
+            is_good[results[*at].0] = true;
+        }
         let good =
             best.iter().map(|(at, weight)| (points[results[*at].0], weight / mean)).collect();
         let others = history.all().zip(is_good).filter(|(_, is_good)| !is_good);
@@ -110,7 +112,8 @@ fn reference(costs: &[Vec<f64>]) -> Vec<f64> {
     let objectives = costs.first().map_or(0, Vec::len);
     let end = |objective: usize| {
         let finite = || costs.iter().map(|cost| cost[objective]).filter(|cost| cost.is_finite());
-        let (low, high) = (finite().fold(f64::MAX, f64::min), finite().fold(f64::MIN, f64::max));
+        let low = finite().fold(f64::MAX, f64::min);
+        let high = finite().fold(f64::MIN, f64::max);
         if high > low { high + 0.1 * (high - low) } else { high + 1.0 }
     };
     (0..objectives).map(end).collect()

@@ -201,7 +201,8 @@ fn images(
 
 /// Converts CHW images to HWC.
 fn channels_last(bytes: &[u8], size: ImageSize) -> Vec<u8> {
-    let (channels, pixels) = (size.channels as usize, size.bytes() / size.channels as usize);
+    let channels = size.channels as usize;
+    let pixels = size.bytes() / size.channels as usize;
     let image = |image: &[u8]| -> Vec<u8> {
         let pixel = |pixel| (0..channels).map(move |channel| channel * pixels + pixel);
         (0..pixels).flat_map(pixel).map(|at| image[at]).collect()
@@ -224,7 +225,9 @@ fn wholes<'a>(items: impl Iterator<Item = &'a [u8]>, whole: fn(&[u8]) -> i128) -
 /// Decodes fixed-width strings, which are padded with NULs.
 fn texts<'a>(items: impl Iterator<Item = &'a [u8]>, text: impl Fn(&'a [u8]) -> String) -> Cells {
     let mut texts = Texts::default();
-    items.for_each(|item| texts.push(text(item).trim_end_matches('\0')));
+    for item in items {
+        texts.push(text(item).trim_end_matches('\0'));
+    }
     Cells::Texts(texts)
 }
 

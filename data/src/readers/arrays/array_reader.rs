@@ -85,7 +85,8 @@ fn gather(
     first_row: usize,
     bytes: &mut [u8],
 ) -> io::Result<()> {
-    let (size, width) = (layout.element.size(), layout.width());
+    let size = layout.element.size();
+    let width = layout.width();
     let mut items = vec![0; bytes.len() / width];
     for place in 0..width {
         let item = place as u64 * layout.rows() as u64 + first_row as u64;

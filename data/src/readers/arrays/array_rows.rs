@@ -58,8 +58,10 @@ impl ArrayRows {
             let expected = "arrays of numbers with a row for each example";
             return Err(refused("has no array that can be read as a table".to_owned(), expected));
         };
-        let (rows, first) = (first.layout.rows(), first.name.clone());
-        let (mut names, mut open) = (Vec::new(), Vec::new());
+        let rows = first.layout.rows();
+        let first = first.name.clone();
+        let mut names = Vec::new();
+        let mut open = Vec::new();
         for NamedArray { name, layout, data } in arrays {
             let role = layout.role().map_err(|reason| {
                 refused(format!("is an array of {reason}"), "one or two dimensions, or images")

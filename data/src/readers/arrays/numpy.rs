@@ -93,7 +93,8 @@ fn table(file: &DataFile) -> Result<(Vec<NamedArray>, Vec<String>), DataError> {
         return Err(DataError::NoFiles { path, found, expected: "an array of numbers" });
     }
     let part = wanted_part(file, &all)?;
-    let (mut table, mut left_out) = (Vec::new(), Vec::new());
+    let mut table = Vec::new();
+    let mut left_out = Vec::new();
     for Found { name, layout, data } in all {
         let (short, other) = split_part(&name);
         if let (Some(part), Some(other)) = (part, other)

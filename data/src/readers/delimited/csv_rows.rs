@@ -51,7 +51,8 @@ impl CsvRows {
     /// # Errors
     /// The file is empty, or its column names are not unique.
     pub(crate) fn open(file: &DataFile, dialect: Dialect) -> Result<Self, DataError> {
-        let (mut records, mut record) = (Records::open(file, dialect.syntax)?, Record::default());
+        let mut records = Records::open(file, dialect.syntax)?;
+        let mut record = Record::default();
         for _ in 0..=dialect.title_rows {
             if !records.read(&mut record)? {
                 return Err(DataError::NoRows {
@@ -74,9 +75,11 @@ impl CsvRows {
         let names = names.take(record.len().saturating_sub(dialect.header_excess));
         let names = dialect.row_names.then_some("").into_iter().chain(names);
         let heads = heads::of(&file.name, names.map(|name| (name, Form::Text)))?;
-        let (header, previous_line) = (dialect.header.then(|| record.clone()), records.last_line());
+        let header = dialect.header.then(|| record.clone());
+        let previous_line = records.last_line();
         let has_rows = !dialect.header || records.read(&mut record)?;
-        let (file, record) = (file.clone(), has_rows.then_some(record));
+        let file = file.clone();
+        let record = has_rows.then_some(record);
         let (footer, labels, skipped) = Default::default();
         Ok(Self {
             file,
@@ -126,7 +129,8 @@ impl CsvRows {
             *self.labels.entry(label).or_default() += 1;
             return true;
         }
-        let (first, is_whole) = (record[0].trim(), self.is_whole(record));
+        let first = record[0].trim();
+        let is_whole = self.is_whole(record);
         let is_sparse = !is_whole || record.iter().skip(1).all(is_blank);
         is_sparse && first.contains([' ', ':']) && !has_values(record)
             || !self.dialect.syntax.legacy
@@ -139,16 +143,18 @@ impl CsvRows {
         let after = std::mem::replace(&mut self.previous_line, self.records.last_line()) + 1;
         if self.dialect.keeps_all_rows && self.heads.len() == 1 {
             // With one column, a missing value is a blank line.
-            (after..line).for_each(|blank| self.push(&Record::blank(), blank, batch));
+            for blank in after..line {
+                self.push(&Record::blank(), blank, batch);
+            }
         }
         if let Some(what) = self.noise(record) {
             self.skipped.entry(what).or_default().add(|| format!("{}:{line}", self.file.name));
         } else if self.may_be_footer(record) && self.footer.len() < FOOTER_MAX {
             self.footer.push((record.clone(), line));
         } else {
-            std::mem::take(&mut self.footer)
-                .iter()
-                .for_each(|(record, line)| self.push(record, *line, batch));
+            for (record, line) in std::mem::take(&mut self.footer).iter() {
+                self.push(record, *line, batch);
+            }
             self.push(record, line, batch);
         }
     }
@@ -160,11 +166,9 @@ impl CsvRows {
         } else if batch.ragged.count == 0 {
             batch.lines.push(line);
             batch.bytes += record.text().len();
-            batch
-                .columns
-                .iter_mut()
-                .zip(record.iter())
-                .for_each(|(column, cell)| column.push(text_of(cell, self.dialect)));
+            for (column, cell) in batch.columns.iter_mut().zip(record.iter()) {
+                column.push(text_of(cell, self.dialect));
+            }
         }
     }
 

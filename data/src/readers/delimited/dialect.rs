@@ -120,7 +120,8 @@ impl Candidate {
         let sample = sample(file, syntax)?;
         let named = names.and_then(|names| header::by_name(&sample, names));
         let table = &sample[named.unwrap_or(0)..];
-        let (width, cells) = (usual_width(table), table.iter().map(Record::len).sum::<usize>());
+        let width = usual_width(table);
+        let cells = table.iter().map(Record::len).sum::<usize>();
         let fitness = Fitness {
             has_name: named.is_some(),
             has_columns: width > 1 && named.is_none_or(|at| sample[at].len() > 1),
@@ -175,7 +176,9 @@ fn usable(delimiter: char) -> Result<u8, DataError> {
 /// The first records, up to an unclosed quote: another delimiter may close it.
 fn sample(file: &DataFile, syntax: Syntax) -> Result<Vec<Record>, DataError> {
     let mut records = Records::open(file, syntax)?;
-    let (mut sample, mut bytes, mut record) = (Vec::new(), 0, Record::default());
+    let mut sample = Vec::new();
+    let mut bytes = 0;
+    let mut record = Record::default();
     while sample.len() < SAMPLE_RECORDS && (bytes < SAMPLE_BYTES || sample.len() < 2) {
         match records.read(&mut record) {
             Ok(false) | Err(DataError::OpenQuote { .. }) => break,

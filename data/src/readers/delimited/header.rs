@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, HashSet};
 /// The most common number of cells. A tie goes to the earliest record with several cells.
 pub(crate) fn usual_width(sample: &[Record]) -> usize {
     let mut counts = BTreeMap::new();
-    sample.iter().for_each(|record| *counts.entry(record.len()).or_insert(0) += 1);
+    for record in sample.iter() {
+        *counts.entry(record.len()).or_insert(0) += 1;
+    }
     sample
         .iter()
         .rev()
@@ -41,7 +43,8 @@ pub(crate) fn by_name(sample: &[Record], names: &HashSet<String>) -> Option<usiz
         filled(&sample[*at]) >= 2 * filled(&sample[first]) && !has_values(&sample[*at])
     };
     let at = (first + 1..sample.len()).filter(is_fuller).find(has_name).unwrap_or(first);
-    let (header, values_follow) = (&sample[at], sample[at + 1..].iter().any(has_values));
+    let header = &sample[at];
+    let values_follow = sample[at + 1..].iter().any(has_values);
     let is_title = |it: &Record| {
         filled(it) < filled(header)
             || it[0].starts_with('#')
@@ -94,7 +97,8 @@ pub(crate) fn excess(table: &[Record]) -> usize {
 pub(crate) fn has_header(sample: &[Record]) -> bool {
     let Some((first, below)) = sample.split_first() else { return true };
     let counts = counts_up(first);
-    let (mut names, mut cells) = (0, 0);
+    let mut names = 0;
+    let mut cells = 0;
     for (number, cell) in first.iter().enumerate() {
         let column = || below.iter().filter_map(|record| record.get(number)).map(str::trim);
         match cell.trim() {

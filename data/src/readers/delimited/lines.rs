@@ -96,7 +96,8 @@ mod tests {
     use super::*;
 
     fn read(bytes: &[u8]) -> io::Result<String> {
-        let (mut lines, mut text) = (Lines::new(bytes, Syntax::CSV), String::new());
+        let mut lines = Lines::new(bytes, Syntax::CSV);
+        let mut text = String::new();
         while lines.advance()? {
             text += str::from_utf8(lines.line()).unwrap();
         }

@@ -57,7 +57,8 @@ impl Quotes {
         let out = &mut self.rewritten;
         out.clear();
         let mut state = if self.open_since.is_some() { State::Quoted } else { State::CellStart };
-        let (mut opened, mut is_malformed) = (self.open_since, false);
+        let mut opened = self.open_since;
+        let mut is_malformed = false;
         let mut bytes =
             if aligned { line.trim_ascii_end() } else { line }.iter().copied().peekable();
         while let Some(mut byte) = bytes.next() {
@@ -104,7 +105,8 @@ mod tests {
     use super::*;
 
     fn follow(text: &str) -> (String, Option<u64>) {
-        let (mut quotes, mut lines) = (Quotes::new(Syntax::CSV), Vec::new());
+        let mut quotes = Quotes::new(Syntax::CSV);
+        let mut lines = Vec::new();
         for (line, number) in text.lines().zip(1..) {
             let mut line = line.as_bytes().to_vec();
             quotes.follow(&mut line, number);

@@ -93,7 +93,8 @@ impl Records {
 
     /// A record with quotes, which may span lines, or one that a lone carriage return ends.
     fn parse(&mut self, record: &mut Record) -> io::Result<bool> {
-        let (mut length, mut cells) = (0, 0);
+        let mut length = 0;
+        let mut cells = 0;
         loop {
             if self.unread == 0 {
                 if !self.lines.advance()? {
@@ -112,7 +113,8 @@ impl Records {
                 ReadRecordResult::Record | ReadRecordResult::End => break,
             }
         }
-        let (all, mut start) = (text(&self.bytes[..length])?, 0);
+        let all = text(&self.bytes[..length])?;
+        let mut start = 0;
         let cell =
             |end: &usize| all.get(std::mem::replace(&mut start, *end)..*end).unwrap_or_default();
         record.fill(self.ends[..cells].iter().map(cell), self.syntax.delimiter);

@@ -28,7 +28,8 @@ pub(crate) fn to_csv(
     stated: Option<&str>,
     names: &HashSet<String>,
 ) -> Result<DataFile, DataError> {
-    let (path, bytes) = (file.name.clone(), BufReader::new(input::open(&file)?));
+    let path = file.name.clone();
+    let bytes = BufReader::new(input::open(&file)?);
     let mut book = guarded(&path, || Xlsx::new(bytes))?;
     let sheets = book.sheets_metadata().to_vec();
     let sheets = sheets.iter().filter(|it| it.typ == SheetType::WorkSheet);
@@ -92,9 +93,11 @@ fn guarded<T>(path: &str, read: impl FnOnce() -> Result<T, XlsxError>) -> Result
 
 /// 0 for an empty sheet, 3 if its first row has one of `names`, 2 if an early row does, else 1.
 fn relevance(book: &mut Workbook, sheet: &str, names: &HashSet<String>) -> Result<u8, XlsxError> {
-    let (mut cells, mut first) = (book.worksheet_cells_reader(sheet)?, None);
+    let mut cells = book.worksheet_cells_reader(sheet)?;
+    let mut first = None;
     while let Some(cell) = cells.next_cell()? {
-        let (row, text) = (cell.get_position().0, text_of(cell.get_value()));
+        let row = cell.get_position().0;
+        let text = text_of(cell.get_value());
         if text.is_empty() {
             continue;
         }
@@ -109,7 +112,9 @@ fn relevance(book: &mut Workbook, sheet: &str, names: &HashSet<String>) -> Resul
 
 /// The one row with `SUBTOTAL` formulas, which Excel writes below a table. It may have no label.
 fn totals_row(book: &mut Workbook, sheet: &str) -> Result<Option<u32>, XlsxError> {
-    let (mut cells, mut total, mut last) = (book.worksheet_cells_reader(sheet)?, None, 0);
+    let mut cells = book.worksheet_cells_reader(sheet)?;
+    let mut total = None;
+    let mut last = 0;
     while let Some(cell) = cells.next_formula()? {
         last = cell.get_position().0;
         if cell.get_value().starts_with("SUBTOTAL(") && *total.get_or_insert(last) != last {
@@ -126,7 +131,8 @@ fn convert(
     skipped: Option<u32>,
 ) -> Result<NamedTempFile, XlsxError> {
     // A sheet's own `dimension` is optional, and counts formatted empty cells.
-    let (mut left, mut right) = (COLUMNS_MAX, 0);
+    let mut left = COLUMNS_MAX;
+    let mut right = 0;
     each_cell(book, sheet, |_, column, _| {
         (left, right) = (left.min(column), right.max(column));
         Ok(())
@@ -145,7 +151,9 @@ fn convert(
         if Some(row) == skipped {
             return Ok(());
         }
-        (std::mem::replace(&mut line, row)..row).try_for_each(|row| write(&cells, row))?;
+        for finished_row in std::mem::replace(&mut line, row)..row {
+            write(&cells, finished_row)?;
+        }
         let text = formula::escape(&text_of(value)).replace(['\r', '\n'], " ").replace('"', "\"\"");
         let last = last_rows.get(&(row, column)).copied().unwrap_or(row).max(row);
         cells[(column - left) as usize] = (format!("\"{text}\""), last);
@@ -161,7 +169,8 @@ fn each_cell(
     sheet: &str,
     mut visit: impl FnMut(u32, u32, &DataRef<'_>) -> std::io::Result<()>,
 ) -> Result<(), XlsxError> {
-    let (mut cells, mut last) = (book.worksheet_cells_reader(sheet)?, None);
+    let mut cells = book.worksheet_cells_reader(sheet)?;
+    let mut last = None;
     while let Some(cell) = cells.next_cell()? {
         let (row, column) = cell.get_position();
         if row >= ROWS_MAX

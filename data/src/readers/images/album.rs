@@ -50,7 +50,8 @@ impl Album {
             None => Vec::new(),
         };
         let root = training.filter(|_| !others.is_empty()).map_or(folder, |training| training);
-        let (mut paths, mut skipped) = (Vec::new(), Examples::default());
+        let mut paths = Vec::new();
+        let mut skipped = Examples::default();
         collect(root, DEPTH_MAX, &mut paths, &mut skipped)?;
         paths.retain(|path| !legacy_files || version_1_read(&name(root, path)));
         match paths.is_empty() {

@@ -80,6 +80,8 @@ fn decode_into<T: Encoded>(pixels: &mut [u8], images: &[T], spec: ImageSpec) -> 
 /// Adds the failures in `more` to `all`.
 pub(crate) fn add_all(all: &mut Examples, more: Examples) {
     let unnamed = more.count.saturating_sub(more.first.len() as u64);
-    more.first.into_iter().for_each(|example| all.add(|| example));
+    for example in more.first {
+        all.add(|| example);
+    }
     all.count += unnamed;
 }

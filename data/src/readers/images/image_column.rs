@@ -19,7 +19,8 @@ pub(crate) fn notice(
     size: Option<[u32; 2]>,
 ) -> Result<Vec<(String, Survey)>, DataError> {
     let Some(chunk) = rows.next()? else { return Ok(Vec::new()) };
-    let (mut found, mut folders) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut folders = None;
     for (head, cells) in rows.heads().iter().zip(&chunk.columns) {
         let Cells::Texts(texts) = cells else { continue };
         let filled = texts.iter().filter(|text| !text.is_empty()).count();
@@ -163,7 +164,9 @@ fn rows_of(chunk: &Chunk, start: usize, end: usize) -> Chunk {
     let cells = |cells: &Cells| match cells {
         Cells::Texts(all) => {
             let mut texts = Texts::default();
-            (start..end).for_each(|row| texts.push(all.get(row)));
+            for row in start..end {
+                texts.push(all.get(row));
+            }
             Cells::Texts(texts)
         }
         Cells::Numbers(numbers) => Cells::Numbers(numbers[start..end].to_vec()),

@@ -59,7 +59,9 @@ impl Rows for ImageRows {
         let mut columns = vec![Cells::Pixels(pixels)];
         if !classes.is_empty() {
             let mut labels = Texts::default();
-            images.iter().for_each(|(_, class)| labels.push(&classes[*class]));
+            for (_, class) in images.iter() {
+                labels.push(&classes[*class]);
+            }
             columns.push(Cells::Texts(labels));
         }
         let names = images.iter().map(|(path, _)| path.display().to_string()).collect();

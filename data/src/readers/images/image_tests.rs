@@ -135,8 +135,8 @@ fn a_damaged_image_is_a_mistake_and_no_panic() {
 
 #[test]
 fn jpeg_images_are_read_in_grey_and_in_colours() {
-    let (grey, colours) =
-        (include_bytes!("../../../tests/grey.jpg"), include_bytes!("../../../tests/colours.jpg"));
+    let grey = include_bytes!("../../../tests/grey.jpg");
+    let colours = include_bytes!("../../../tests/colours.jpg");
     let folder = Folder::with(&[("grey.jpg", grey), ("colours.jpg", colours)]);
     // Each image is 8 × 8 pixels of one colour, up to JPEG rounding.
     assert_eq!(folder.read("grey.jpg").unwrap().rows[0][0], format!("{:?}", [100; 64]));

@@ -30,7 +30,8 @@ impl Orientation {
         if self.0 == 1 {
             return pixels;
         }
-        let (shown, channels) = (self.size(stored), stored.channels as usize);
+        let shown = self.size(stored);
+        let channels = stored.channels as usize;
         let mut turned = Vec::with_capacity(pixels.len());
         for (y, x) in (0..shown.height).flat_map(|y| (0..shown.width).map(move |x| (y, x))) {
             let (row, column) = if self.0 > 4 { (x, y) } else { (y, x) };

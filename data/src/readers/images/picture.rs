@@ -62,7 +62,9 @@ impl Probe {
         if png.is_plain() {
             return Ok(plain(size));
         }
-        let (mut low, mut high, mut is_transparent) = (u16::MAX, 0, false);
+        let mut low = u16::MAX;
+        let mut high = 0;
+        let mut is_transparent = false;
         png.each_sample(|value, alpha| {
             is_transparent |= alpha < 128;
             if alpha >= 128 {
@@ -154,7 +156,8 @@ impl<'a> Png<'a> {
         let mut decoder = png::Decoder::new(Cursor::new(bytes));
         decoder.set_transformations(Transformations::EXPAND);
         let reader = decoder.read_info().map_err(|error| error.to_string())?;
-        let ((width, height), (colour, depth)) = (reader.info().size(), reader.output_color_type());
+        let (width, height) = reader.info().size();
+        let (colour, depth) = reader.output_color_type();
         let size = size(width as usize, height as usize, if colour.samples() > 2 { 3 } else { 1 })?;
         Ok(Self {
             reader,
@@ -180,7 +183,8 @@ impl<'a> Png<'a> {
 
     /// Visits each colour sample in 16 bits, with the alpha of its pixel.
     fn each_sample(&mut self, mut visit: impl FnMut(u16, u8)) -> Result<(), String> {
-        let (bytes, channels) = (1 + usize::from(self.is_deep), self.size.channels as usize);
+        let bytes = 1 + usize::from(self.is_deep);
+        let channels = self.size.channels as usize;
         for pixel in self.frame()?.chunks_exact(bytes * (channels + usize::from(self.has_alpha))) {
             let (colour, alpha) = pixel.split_at(bytes * channels);
             for sample in colour.chunks_exact(bytes) {
@@ -196,7 +200,8 @@ impl<'a> Png<'a> {
 
 fn png(bytes: &[u8], tone: Option<Tone>) -> Result<(Picture, Orientation), String> {
     let mut png = Png::open(bytes)?;
-    let (size, orientation) = (png.size, png.orientation());
+    let size = png.size;
+    let orientation = png.orientation();
     if png.is_plain() {
         return Ok((Picture { size, bytes: png.frame()? }, orientation));
     }
@@ -206,7 +211,8 @@ fn png(bytes: &[u8], tone: Option<Tone>) -> Result<(Picture, Orientation), Strin
         let stretched = |[low, high]: [u16; 2]| {
             255 * u32::from(value.clamp(low, high) - low) / u32::from(high - low)
         };
-        let (value, alpha) = (range.map_or(u32::from(value >> 8), stretched), u32::from(alpha));
+        let value = range.map_or(u32::from(value >> 8), stretched);
+        let alpha = u32::from(alpha);
         let blended =
             |tone: Tone| (value * alpha + u32::from(tone.background) * (255 - alpha) + 127) / 255;
         bytes.push(tone.map_or(value, blended) as u8);

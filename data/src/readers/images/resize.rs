@@ -30,7 +30,9 @@ pub(crate) fn resize(pixels: &[u8], from: ImageSize, to: ImageSize) -> Vec<u8> {
     for share in shares(from.height as usize, to.height as usize) {
         let mut sums = vec![0.0; row];
         for (old, weight) in narrow[share.first * row..].chunks_exact(row).zip(&share.weights) {
-            sums.iter_mut().zip(old).for_each(|(sum, old)| *sum += old * weight);
+            for (sum, old) in sums.iter_mut().zip(old) {
+                *sum += old * weight;
+            }
         }
         resized.extend(sums.iter().map(|sum: &f32| sum.round() as u8));
     }

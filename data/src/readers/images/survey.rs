@@ -44,7 +44,8 @@ impl Survey {
             range: narrow_range(&probes),
         };
 
-        let (mut warnings, all) = (Vec::new(), probes.len());
+        let mut warnings = Vec::new();
+        let all = probes.len();
         let others = probes.iter().filter(|it| [it.size.height, it.size.width] != usual).count();
         if others > 0 && stated.is_none() {
             warnings.push(format!("the images differ in size ({others} of {all} sampled) and are resized to {height} × {width}; data.size sets another"));
@@ -88,6 +89,7 @@ fn narrow_range(probes: &[Probe]) -> Option<[u16; 2]> {
     lows.sort_unstable();
     highs.sort_unstable_by(|a, b| b.cmp(a));
     let extremes = if lows.len() < 5 { 0 } else { lows.len().div_ceil(100) };
-    let (low, high) = (*lows.get(extremes)?, *highs.get(extremes)?);
+    let low = *lows.get(extremes)?;
+    let high = *highs.get(extremes)?;
     (low < high && high - low < SPAN_MIN).then_some([low, high])
 }

@@ -98,7 +98,8 @@ impl Objects {
         let mut within = Within::default();
         while !self.take(&mut within)? {
             if self.object.len() > OBJECT_BYTES_MAX {
-                let (path, limit) = (self.path.to_string(), OBJECT_BYTES_MAX);
+                let path = self.path.to_string();
+                let limit = OBJECT_BYTES_MAX;
                 return Err(DataError::LongLine { path, line, limit });
             }
         }
@@ -109,7 +110,8 @@ impl Objects {
     fn take(&mut self, within: &mut Within) -> Result<bool, DataError> {
         let buffer = self.bytes.fill_buf();
         let buffer = buffer.map_err(|error| read_error(&self.path, self.packing, error))?;
-        let (mut length, mut ended) = (0, buffer.is_empty());
+        let mut length = 0;
+        let mut ended = buffer.is_empty();
         for byte in buffer {
             ended = within.breaks_off(*byte);
             if ended {

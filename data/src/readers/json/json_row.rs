@@ -47,8 +47,11 @@ impl Keys {
 fn python_numbers(bytes: &[u8]) -> Cow<'_, [u8]> {
     const WORDS: [(&[u8], &[u8]); 3] =
         [(b"NaN", b"null"), (b"-Infinity", b"\"-inf\""), (b"Infinity", b"\"inf\"")];
-    let (mut written, mut rest) = (Vec::new(), bytes);
-    let (mut in_text, mut escaped, mut any) = (false, false, false);
+    let mut written = Vec::new();
+    let mut rest = bytes;
+    let mut in_text = false;
+    let mut escaped = false;
+    let mut any = false;
     while let [byte, after @ ..] = rest {
         let word = WORDS.iter().find(|(word, _)| !in_text && rest.starts_with(word));
         if let Some((word, instead)) = word {

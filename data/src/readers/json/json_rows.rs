@@ -15,9 +15,11 @@ use crate::source::data_file::DataFile;
 /// # Errors
 /// Some lines are not objects (all are reported together), or there is no scalar value.
 pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
-    let (mut keys, mut row) = (Keys::default(), Row::new());
+    let mut keys = Keys::default();
+    let mut row = Row::new();
     for file in files {
-        let (mut objects, mut mistakes) = (Objects::open(file)?, Examples::default());
+        let mut objects = Objects::open(file)?;
+        let mut mistakes = Examples::default();
         loop {
             match objects.advance()? {
                 Found::End => break,
@@ -29,7 +31,8 @@ pub(crate) fn keys(files: &[DataFile]) -> Result<Keys, DataError> {
                 }
             }
             if keys.all.len() > COLUMNS_MAX {
-                let (path, columns) = (file.name.to_string(), keys.all.len());
+                let path = file.name.to_string();
+                let columns = keys.all.len();
                 return Err(DataError::TooManyColumns { path, columns, limit: COLUMNS_MAX });
             }
         }
@@ -100,7 +103,8 @@ impl Rows for JsonRows {
 
     fn next(&mut self) -> Result<Option<Chunk>, DataError> {
         let mut columns = vec![Texts::default(); self.heads.len()];
-        let (mut numbers, mut row) = (Vec::new(), vec![String::new(); self.keys.all.len()]);
+        let mut numbers = Vec::new();
+        let mut row = vec![String::new(); self.keys.all.len()];
         for _ in 0..chunk_rows(&self.heads) {
             let line = match self.objects.advance()? {
                 Found::End => break,
@@ -110,7 +114,9 @@ impl Rows for JsonRows {
             let read = self.keys.read(self.objects.object(), &mut row);
             read.map_err(|error| self.broken(explain(line, &error)))?;
             numbers.push(line);
-            columns.iter_mut().zip(&self.places).for_each(|(it, place)| it.push(&row[*place]));
+            for (it, place) in columns.iter_mut().zip(&self.places) {
+                it.push(&row[*place]);
+            }
         }
         if numbers.is_empty() {
             return Ok(None);

@@ -182,7 +182,8 @@ impl Column {
 
     /// Reads the next `rows` rows. Images are skipped unless `pixels` is set.
     pub(crate) fn read(&mut self, rows: usize, pixels: bool) -> Result<Read, ParquetError> {
-        let (kind, levels) = (self.kind, &mut self.levels);
+        let kind = self.kind;
+        let levels = &mut self.levels;
         let numbers = match &mut self.reader {
             ColumnReader::ByteArrayColumnReader(reader) if let Kind::Image(size) = kind => {
                 return match pixels {
@@ -244,7 +245,9 @@ fn each<T: DataType>(
         return Err(ParquetError::General("a column is shorter than others".to_owned()));
     }
     if found == rows {
-        values.iter().for_each(|value| take(Some(value)));
+        for value in values.iter() {
+            take(Some(value));
+        }
         return Ok(());
     }
     // Non-null values have the highest definition level, however nulls are nested.

@@ -24,7 +24,8 @@ pub(crate) fn notice(
     file: &DataFile,
     said: Option<[u32; 2]>,
 ) -> Result<Vec<(String, Survey)>, DataError> {
-    let (path, file) = (&file.name, open_file(file)?);
+    let path = &file.name;
+    let file = open_file(file)?;
     let columns = file.metadata().file_metadata().schema_descr().columns();
     let mut images = Vec::new();
     for (number, column) in columns.iter().enumerate().filter(|(_, column)| is_bytes(column)) {
@@ -47,7 +48,8 @@ fn sample(
     step: usize,
 ) -> Result<Vec<ByteArray>, ParquetError> {
     let mut reader = get_typed_column_reader::<ByteArrayType>(group.get_column_reader(column)?);
-    let (mut images, mut values) = (Vec::new(), Vec::new());
+    let mut images = Vec::new();
+    let mut values = Vec::new();
     while reader.read_records(1, Some(&mut Vec::new()), None, &mut values)?.0 == 1 {
         // A copy does not hold on to its page.
         images.extend(

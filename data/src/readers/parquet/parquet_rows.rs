@@ -56,7 +56,9 @@ impl ParquetRows {
         let file = open_file(file)?;
         let columns = file.metadata().file_metadata().schema_descr().columns();
         let durations = arrow_durations::of(file.metadata().file_metadata()).unwrap_or_default();
-        let (mut kinds, mut names, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
+        let mut kinds = Vec::new();
+        let mut names = Vec::new();
+        let mut left_out = Vec::new();
         for (number, column) in columns.iter().enumerate() {
             let name = column.path().string();
             let image = images.iter().find(|(image, _)| *image == name);
@@ -79,11 +81,15 @@ impl ParquetRows {
             }
         }
         if kinds.is_empty() {
-            let (path, found) = (path.to_string(), "has no column of scalar values");
+            let path = path.to_string();
+            let found = "has no column of scalar values";
             return Err(DataError::NoRows { path, found, expected: "a table" });
         }
         let heads = heads::of(&path, names.iter().map(|(name, form)| (name.as_str(), *form)))?;
-        let (group, left, groups, given) = (Vec::new(), 0, 0, 0);
+        let group = Vec::new();
+        let left = 0;
+        let groups = 0;
+        let given = 0;
         Ok(Self { path, file, heads, kinds, left_out, pixels, group, left, groups, given })
     }
 
@@ -151,20 +157,22 @@ pub(crate) fn guarded<T>(
     let read = catch_unwind(AssertUnwindSafe(read));
     let result = read.unwrap_or_else(|_| Err(ParquetError::General("it is malformed".into())));
     result.map_err(|error| {
-        let (path, reason) = (path.to_owned(), error.to_string());
+        let path = path.to_owned();
+        let reason = error.to_string();
         DataError::Damaged { path, format: Format::Parquet, reason }
     })
 }
 
 /// Opens a Parquet file, and checks that its compression is supported.
 pub(crate) fn open_file(file: &DataFile) -> Result<SerializedFileReader<File>, DataError> {
-    let (path, bytes) = (&file.name, input::open_in_any_order(file)?);
+    let path = &file.name;
+    let bytes = input::open_in_any_order(file)?;
     let file = guarded(path, || SerializedFileReader::new(bytes))?;
     match unknown_packing(&file) {
         None => Ok(file),
         Some(kind) => {
-            let (path, expected) =
-                (path.to_string(), "one compressed with Snappy, Zstandard, gzip, LZ4 or Brotli");
+            let path = path.to_string();
+            let expected = "one compressed with Snappy, Zstandard, gzip, LZ4 or Brotli";
             Err(DataError::Foreign { path, kind, expected })
         }
     }

@@ -126,7 +126,8 @@ async fn run(
     .await?;
     let studies = node.studies();
     studies.submit(run.study.creation.clone()).await?;
-    let (history, silent) = (studies.history().clone(), Box::new(All(Vec::new())));
+    let history = studies.history().clone();
+    let silent = Box::new(All(Vec::new()));
     let mut observer = Observer::new(history, run.study.clone(), run.recorded, silent);
     let whole = tokio::select! {
         ended = observer.follow() => ended.map(|_| true)?,

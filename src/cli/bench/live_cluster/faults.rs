@@ -45,8 +45,9 @@ impl Seen {
             millis.map_or_else(|| "-".to_owned(), |millis| format!("{millis:.0} ms"))
         };
         let back = if self.rolled_back { ", after its trial was rolled back" } else { "" };
-        let (recorded, not_alive, again) =
-            (time(self.recorded), time(self.not_alive), time(self.again));
+        let recorded = time(self.recorded);
+        let not_alive = time(self.not_alive);
+        let again = time(self.again);
         format!("  loss recorded {recorded}, not alive {not_alive}, runs again {again}{back}")
     }
 }
@@ -275,7 +276,9 @@ mod tests {
                 millis: 10,
                 program: None,
             };
-            let (unit, fence, slot) = (unit(trial), fence(2), slot(1));
+            let unit = unit(trial);
+            let fence = fence(2);
+            let slot = slot(1);
             let commit =
                 Commit { unit, fence, slot, started: Moment(started), output, numerics: None };
             Entry { at: Moment(started + 10), record: Record::UnitCommitted(commit) }

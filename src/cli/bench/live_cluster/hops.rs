@@ -57,7 +57,8 @@ impl Hops {
         let nodes = local.client().nodes().await?;
         let mut rows = Vec::new();
         for (megabytes, count) in SIZES.into_iter().chain(full.then_some(LARGEST)) {
-            let (mut puts, mut fetches) = (Vec::new(), Vec::new());
+            let mut puts = Vec::new();
+            let mut fetches = Vec::new();
             for node in nodes.iter().cycle().take(count) {
                 let holder = Holder { name: node.name.clone(), api: node.api.clone() };
                 match self.there_and_back(local, megabytes, &holder).await {
@@ -125,7 +126,8 @@ mod tests {
 
     #[test]
     fn noise_has_its_length_and_differs_from_seed_to_seed() {
-        let (one, two) = (noise(1001, 1), noise(1001, 2));
+        let one = noise(1001, 1);
+        let two = noise(1001, 2);
         assert_eq!((one.len(), two.len()), (1001, 1001));
         assert_ne!(one, two);
         assert_eq!(one, noise(1001, 1));

@@ -47,7 +47,8 @@ impl Local {
         let folder = DevFolder::open_or_create(&scratch.join("cluster"), plan, true)?;
         let config = ClusterConfig::read(folder.path(), &Given::nothing())?;
         let client = Arc::new(Client::new(config.clone())?);
-        let (children, faults) = (Vec::new(), faults.to_owned());
+        let children = Vec::new();
+        let faults = faults.to_owned();
         let mut local = Self { folder, config, client, children, faults, scratch };
         for node in local.folder.nodes()? {
             local.launch(node)?;

@@ -31,7 +31,7 @@ impl Row {
 /// `wanted`.
 pub(super) fn spread(name: &str, millis: &[f64], wanted: usize, goal: f64) -> [Row; 2] {
     // The maximum is unknown if any repetition timed out.
-    let max = millis.iter().copied().reduce(f64::max).filter(|_| millis.len() >= wanted);
+    let max = if millis.len() >= wanted { millis.iter().copied().reduce(f64::max) } else { None };
     let taken = match millis.len() {
         taken if taken == wanted => String::new(),
         taken => format!(" of {taken}"),
@@ -46,8 +46,8 @@ pub(super) fn spread(name: &str, millis: &[f64], wanted: usize, goal: f64) -> [R
 pub(super) fn median(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
-    let (low, high) =
-        (sorted.get(sorted.len().checked_sub(1)? / 2)?, sorted.get(sorted.len() / 2)?);
+    let low = sorted.get(sorted.len().checked_sub(1)? / 2)?;
+    let high = sorted.get(sorted.len() / 2)?;
     Some((low + high) / 2.0)
 }
 

@@ -52,7 +52,8 @@ pub(super) async fn measure(local: &Local, study: &str) -> Result<Row, Error> {
     let _busy = Busy::start();
     let began = Instant::now();
     let mut not_alive: BTreeSet<(usize, String)> = BTreeSet::new();
-    let (mut deaths, mut answers) = (0, 0_u64);
+    let mut deaths = 0;
+    let mut answers = 0_u64;
     while began.elapsed() < TIME {
         for (onlooker, client) in onlookers.iter().enumerate() {
             // A failed request says nothing about the other nodes.

@@ -106,7 +106,8 @@ struct Span {
 
 impl Span {
     fn new(commit: &Commit, at: Moment) -> Self {
-        let (assigned, recorded) = (commit.started.0, at.0);
+        let assigned = commit.started.0;
+        let recorded = at.0;
         let began = recorded.saturating_sub(commit.output.millis).max(assigned);
         Self { assigned, began, recorded }
     }

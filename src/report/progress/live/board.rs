@@ -63,7 +63,9 @@ impl Board {
             count: Count { expected: spec.trials_max(), ..Count::default() },
             ..Self::default()
         };
-        study.trials.iter().filter_map(|trial| trial.end.as_ref()).for_each(|end| board.end(end));
+        for end in study.trials.iter().filter_map(|trial| trial.end.as_ref()) {
+            board.end(end);
+        }
         board.survey(study);
         board
     }

@@ -84,7 +84,8 @@ fn a_trial_shows_the_loss_and_the_rate_of_its_last_training_unit_until_it_ends()
 #[test]
 fn failures_are_news_once() {
     let failure = Failure::Diverged("the loss is NaN".to_owned());
-    let (unit, end) = (unit(1, Step::Train(PartitionId(0))), End::Failed(failure.clone()));
+    let unit = unit(1, Step::Train(PartitionId(0)));
+    let end = End::Failed(failure.clone());
     let failed = Record::UnitFailed {
         annotations: None,
         unit,

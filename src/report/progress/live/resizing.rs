@@ -33,7 +33,8 @@ mod tests {
     fn a_terminal_is_drawn_on_at_once_and_again_when_its_size_has_held() {
         let began = Instant::now();
         let at = |millis| began + Duration::from_millis(millis);
-        let (wide, narrow) = (Size { columns: 80, rows: 24 }, Size { columns: 50, rows: 24 });
+        let wide = Size { columns: 80, rows: 24 };
+        let narrow = Size { columns: 50, rows: 24 };
         let mut resizing = Resizing::default();
         let seen = [
             (wide, 0, false),

@@ -75,7 +75,8 @@ impl<'a> SlotTable<'a> {
     }
 
     fn cells(&self, slot: u32, running: &Running, now: Moment) -> Vec<String> {
-        let (unit, epochs) = (running.unit, of_epochs(self.board.epochs));
+        let unit = running.unit;
+        let epochs = of_epochs(self.board.epochs);
         let long = self.form == Form::Long;
         let [trial, epoch] = if long {
             [format!("{}", unit.trial), format!("{}{epochs}", unit.epoch)]

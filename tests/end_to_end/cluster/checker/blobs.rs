@@ -53,7 +53,8 @@ pub(super) fn check(
         .filter(|(_, blob)| !needed.contains(blob))
         .collect();
     if useless.len() > expected.garbage_max {
-        let (found, max) = (useless.len(), expected.garbage_max);
+        let found = useless.len();
+        let max = expected.garbage_max;
         let some: Vec<String> =
             useless.iter().take(5).map(|(node, blob)| format!("{blob} on {node}")).collect();
         let some = some.join(", ");

@@ -27,7 +27,8 @@ impl Counted {
 
     /// Discards the commits after `visited` partitions of `epoch`, and returns their number.
     fn roll_back(&mut self, epoch: Epoch, visited: u32) -> usize {
-        let (mut seen, before) = (0, self.0.len());
+        let mut seen = 0;
+        let before = self.0.len();
         self.0.retain(|(e, step, _)| match step {
             Step::Train(_) if *e == epoch => {
                 seen += 1;
@@ -95,11 +96,13 @@ pub(super) fn check(
         }
         let expected = steps.len() * spec.budget.epochs as usize;
         if counted.0.len() != expected {
-            let (id, found) = (trial.id, counted.0.len());
+            let id = trial.id;
+            let found = counted.0.len();
             wrong.push(format!("{id}: {found} commits count, expected {expected}"));
         }
         if trial.results.len() != spec.budget.epochs as usize {
-            let (id, found) = (trial.id, trial.results.len());
+            let id = trial.id;
+            let found = trial.results.len();
             wrong.push(format!(
                 "{id}: the fold has {found} epochs, expected {}",
                 spec.budget.epochs

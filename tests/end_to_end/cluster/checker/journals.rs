@@ -22,7 +22,8 @@ pub(super) fn check(evidence: &Evidence, wrong: &mut Vec<String>) {
             Some((seq.0, theirs, &longest[at].1))
         });
         if let Some((at, theirs, others)) = both.find(|(_, a, b)| a != b) {
-            let (theirs, others) = (shown(theirs), shown(others));
+            let theirs = shown(theirs);
+            let others = shown(others);
             wrong.push(format!(
                 "the journals of {node} and {teller} part at record {at}: {theirs} and {others}"
             ));
@@ -43,7 +44,8 @@ pub(super) fn check(evidence: &Evidence, wrong: &mut Vec<String>) {
                 entries[at].record, recorded[at].record
             ));
         } else if entries.len() != recorded.len() {
-            let (given, found) = (entries.len(), recorded.len());
+            let given = entries.len();
+            let found = recorded.len();
             wrong.push(format!("{name}: {given} records were told, {teller} has {found}"));
         }
     }

@@ -22,7 +22,8 @@ pub(super) fn check(
             wrong.push(format!("{id} has another configuration than undisturbed"));
         }
         if found.last_state != expected.last_state {
-            let (found, expected) = (found.last_state, expected.last_state);
+            let found = found.last_state;
+            let expected = expected.last_state;
             wrong.push(format!("{id} ends with the weights {found:?}, expected {expected:?}"));
         }
         if found.results != expected.results {

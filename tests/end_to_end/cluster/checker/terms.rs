@@ -30,7 +30,8 @@ pub(super) fn check_fences(entries: &[Entry], wrong: &mut Vec<String>) {
                 current = *term;
             }
             Record::UnitCommitted(commit) => {
-                let (unit, fence) = (commit.unit, commit.fence);
+                let unit = commit.unit;
+                let fence = commit.fence;
                 if fence.term > current {
                     let term = fence.term;
                     wrong.push(format!("record {record}: {unit} is of {term}, after {current}"));

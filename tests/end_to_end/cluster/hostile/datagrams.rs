@@ -70,7 +70,8 @@ fn recorded(cluster: &Cluster, secret: &Secret) {
         cluster_id: secret.cluster_id(),
         values: BTreeMap::new(),
     }));
-    let (socket, mut buffer) = (from_anywhere(), vec![0; 65_536]);
+    let socket = from_anywhere();
+    let mut buffer = vec![0; 65_536];
     for _ in 0..3 {
         let (length, _) = seed.recv_from(&mut buffer).expect("a member greets its seeds");
         assert!(buffer.starts_with(b"WG"), "{:?}", &buffer[..length.min(8)]);
@@ -83,8 +84,8 @@ fn recorded(cluster: &Cluster, secret: &Secret) {
     let from = socket.local_addr().unwrap();
     for node in cluster.nodes() {
         await_some("the repeated datagrams are refused", DEADLINE, || {
-            let (said, words) =
-                (node.log_of_this_life(), format!("from {from}: replayed, or delayed"));
+            let said = node.log_of_this_life();
+            let words = format!("from {from}: replayed, or delayed");
             holds(said.contains(&words), || said)
         });
     }

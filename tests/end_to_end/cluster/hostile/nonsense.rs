@@ -180,7 +180,8 @@ pub(super) fn studies(wire: &Wire, node: SocketAddr) {
 fn creation() -> Creation {
     let blob = |name: &str| Blob { digest: Digest::of(name.as_bytes()), rows: 1, bytes: 1 };
     let spec = Spec::new("nonsense", Space::default(), 1, 1);
-    let (partitions, validation) = (vec![blob("partition")], blob("validation"));
+    let partitions = vec![blob("partition")];
+    let validation = blob("validation");
     let manifest = Manifest {
         partitions,
         validation,

@@ -18,7 +18,8 @@ impl Watched {
         let nodes = cluster.nodes().iter();
         let watched = nodes.map(|node| {
             let process = node.process().unwrap();
-            let (bytes, lines) = (memory(process, "VmRSS:"), warnings(&node.log_of_this_life()));
+            let bytes = memory(process, "VmRSS:");
+            let lines = warnings(&node.log_of_this_life());
             Self { name: node.name.clone(), process, bytes, lines }
         });
         watched.collect()
@@ -30,7 +31,8 @@ impl Watched {
     pub(super) fn grew_at_most(&self, cluster: &Cluster, bytes: u64, lines: usize) {
         let peak = memory(self.process, "VmHWM:");
         let grown = peak.saturating_sub(self.bytes);
-        let (name, kib) = (&self.name, grown >> 10);
+        let name = &self.name;
+        let kib = grown >> 10;
         super::super::measure::tell_size(&format!("{name} grew by"), grown);
         assert!(grown <= bytes, "{name} grew by {kib} KiB, expected at most {}", bytes >> 10);
         let said = cluster.node(name).log_of_this_life();

@@ -77,7 +77,8 @@ mod tests {
     #[test]
     fn rows_are_brought_once_and_are_those_of_the_partition() {
         let (problem, partition) = synthetic::classification(3, 3000, 6, 4);
-        let (held, device) = (HeldRows::default(), Device::flex());
+        let held = HeldRows::default();
+        let device = Device::flex();
         let of = |digest| held.of(&partition, digest, &problem.inputs, &device).unwrap().unwrap();
         let first = of(Digest::of(b"a"));
         assert!(Arc::ptr_eq(&first, &of(Digest::of(b"a"))));
@@ -92,7 +93,8 @@ mod tests {
     fn what_does_not_fit_makes_the_oldest_go_or_stays_away() {
         // Only the declared number of values matters here, not the actual rows.
         let (problem, partition) = synthetic::classification(3, 4, 2, 2);
-        let (held, device) = (HeldRows::default(), Device::flex());
+        let held = HeldRows::default();
+        let device = Device::flex();
         let inputs = |steps| Inputs { steps, ..problem.inputs.clone() };
         let whole = u32::try_from(ROOM / 8).unwrap();
         let refused = held.of(&partition, Digest::of(b"a"), &inputs(whole + 1), &device).unwrap();

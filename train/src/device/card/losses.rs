@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn losses_and_slopes_are_those_of_the_processor() {
-        let (rows, device) = (40, Device::flex().autodiff());
+        let rows = 40;
+        let device = Device::flex().autodiff();
         let plain = Criterion::default();
         let weights = vec![0.5, 1.0, 2.0];
         let classes = synthetic::classification(1, rows, 3, 3).1;

@@ -70,7 +70,8 @@ impl Moments {
     ) -> M {
         let mut slopes = Slopes { path: Path::default(), gradients, found: BTreeMap::new() };
         network.visit(&mut slopes);
-        let (mut found, device) = (slopes.found, self.weights.device());
+        let mut found = slopes.found;
+        let device = self.weights.device();
         let slope = |(path, shape): (&String, &Vec<usize>)| {
             let length: usize = shape.iter().product();
             // A parameter that did not affect the loss has no gradient.
@@ -98,7 +99,8 @@ impl Moments {
 
     /// [`Step::apply`] on the flat vectors.
     fn apply(&mut self, step: Step, slope: Tensor<1>) {
-        let (weights, first) = (self.weights.clone(), self.first.clone());
+        let weights = self.weights.clone();
+        let first = self.first.clone();
         let penalized = |penalty: f32| match penalty {
             0.0 => slope.clone(),
             _ => slope.clone() + weights.clone() * penalty,

@@ -51,9 +51,8 @@ pub(super) fn read(state: &[u8]) -> Result<Vec<Segment<'_>>, CheckpointError> {
 fn split(state: &[u8]) -> Option<Vec<Segment<'_>>> {
     if let Some(rest) = state.strip_prefix(MAGIC_1) {
         let (digest, model) = rest.split_first_chunk::<32>()?;
-        return Some(Segment::after(&[], model))
-            .filter(|it| it.prefix == *digest)
-            .map(|it| vec![it]);
+        let segment = Segment::after(&[], model);
+        return (segment.prefix == *digest).then(|| vec![segment]);
     }
     let (count, mut rest) = state.strip_prefix(MAGIC_2)?.split_first_chunk()?;
     let mut segments = Vec::new();
@@ -61,7 +60,11 @@ fn split(state: &[u8]) -> Option<Vec<Segment<'_>>> {
         let (length, after) = rest.split_first_chunk()?;
         let (digest, after) = after.split_first_chunk::<32>()?;
         let (model, after) = after.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-        segments.push(Some(Segment::after(&segments, model)).filter(|it| it.prefix == *digest)?);
+        let segment = Segment::after(&segments, model);
+        if segment.prefix != *digest {
+            return None;
+        }
+        segments.push(segment);
         rest = after;
     }
     (rest.is_empty() && !segments.is_empty()).then_some(segments)
@@ -89,7 +92,8 @@ pub(super) fn merged(segments: &[Segment<'_>]) -> Result<BoostedModel, Checkpoin
     fn unwritable(error: impl ToString) -> CheckpointError {
         CheckpointError::Unwritable(error.to_string())
     }
-    let (mut first, mut trees) = (None, Vec::new());
+    let mut first = None;
+    let mut trees = Vec::new();
     for segment in segments {
         let json = segment.decode()?.encode(ModelFormat::Json).map_err(unwritable)?;
         let mut model: Value = serde_json::from_slice(&json).map_err(unwritable)?;

@@ -89,7 +89,8 @@ impl<'a> Rows<'a> {
             ("outputs", model.n_outputs(), outputs),
         ] {
             if found != expected {
-                let (found, expected) = (found.to_string(), expected.to_string());
+                let found = found.to_string();
+                let expected = expected.to_string();
                 return Err(CheckpointError::Mismatch { kind, found, expected }.into());
             }
         }
@@ -127,10 +128,13 @@ impl<'a> Entry<'a> {
 
 /// The feature matrix: each row has an example's numbers, then categories, then pixels.
 pub(super) fn matrix(partition: &dyn PartitionRows, inputs: &Inputs) -> Result<DMatrix, UnitError> {
-    let (width, steps, rows) = (partition.width(), partition.steps(), partition.rows());
+    let width = partition.width();
+    let steps = partition.steps();
+    let rows = partition.rows();
     let [numbers, categories, pixels] =
         [width.numbers, width.categories, width.pixels].map(|each| each * steps);
-    let (all, columns): (Vec<usize>, _) = ((0..rows).collect(), numbers + categories + pixels);
+    let all: Vec<usize> = (0..rows).collect();
+    let columns = numbers + categories + pixels;
     let mut features = vec![0.0; rows * columns];
     if numbers > 0 {
         let mut gathered = Vec::with_capacity(rows * numbers);
@@ -167,6 +171,8 @@ fn put<T: Copy>(
     number: impl Fn(T) -> f32,
 ) {
     for (row, values) in features.chunks_exact_mut(columns).zip(values.chunks_exact(width)) {
-        row[start..].iter_mut().zip(values).for_each(|(feature, value)| *feature = number(*value));
+        for (feature, value) in row[start..].iter_mut().zip(values) {
+            *feature = number(*value);
+        }
     }
 }

@@ -67,10 +67,12 @@ impl Cache for Unbounded {
 
 #[test]
 fn a_cache_changes_no_bit_and_each_segment_is_evaluated_once() {
-    let (device, progress) = (Device::cpu(), Progress::default());
+    let device = Device::cpu();
+    let progress = Progress::default();
     for (problem, whole) in tasks() {
         let given = Config::from([("row_share".to_owned(), 0.5.into())]);
-        let (config, cache) = (complete(&Trees.parameters(), &given), Unbounded::default());
+        let config = complete(&Trees.parameters(), &given);
+        let cache = Unbounded::default();
         let first = Unit::first(&config, &problem, Seed::of_study(1), &device, &progress);
         let cached = Unit { cache: Some(&cache), partition: Some(Digest::of(b"rows")), ..first };
         let mut states: Vec<Vec<u8>> = Vec::new();
@@ -99,8 +101,10 @@ fn stored_checkpoints_of_both_formats_predict_and_resume() {
         (include_bytes!("../../../../tests/fixtures/trees-1.state"), 4),
         (include_bytes!("../../../../tests/fixtures/trees-2.state"), 4),
     ];
-    let ((problem, whole), device) = (synthetic::regression(1, 101, 4), Device::cpu());
-    let (config, progress) = (complete(&Trees.parameters(), &Config::new()), Progress::default());
+    let (problem, whole) = synthetic::regression(1, 101, 4);
+    let device = Device::cpu();
+    let config = complete(&Trees.parameters(), &Config::new());
+    let progress = Progress::default();
     let first = Unit::first(&config, &problem, Seed::of_study(1), &device, &progress);
     let loss = |state: &[u8]| {
         Trees.validate(&Unit { state: Some(state), ..first }, &whole).unwrap()["loss"]

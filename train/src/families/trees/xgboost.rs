@@ -64,7 +64,8 @@ fn order(tree: &mut Map<String, Value>) -> Option<()> {
         tree.get(name)?.as_array()?.iter().map(Value::as_i64).collect()
     };
     let [left, right] = ["left_children", "right_children"].map(|name| numbers(tree, name));
-    let (left, right) = (left?, right?);
+    let left = left?;
+    let right = right?;
     // The old node indices, in breadth-first order.
     let mut nodes = vec![0_usize];
     let mut at = 0;
@@ -79,7 +80,9 @@ fn order(tree: &mut Map<String, Value>) -> Option<()> {
         }
     }
     let mut new = vec![-1; left.len()];
-    nodes.iter().zip(0..).for_each(|(node, at)| new[*node] = at);
+    for (node, at) in nodes.iter().zip(0..) {
+        new[*node] = at;
+    }
     let renumbered = |value: &Value| {
         let node = value.as_i64().and_then(|node| usize::try_from(node).ok());
         // The root's parent and a leaf's children are not node indices, and stay as they are.
@@ -97,7 +100,9 @@ fn order(tree: &mut Map<String, Value>) -> Option<()> {
     // Renumber the categorical splits too.
     let [of, starts, sizes] = ["categories_nodes", "categories_segments", "categories_sizes"]
         .map(|name| numbers(tree, name));
-    let (of, starts, sizes) = (of?, starts?, sizes?);
+    let of = of?;
+    let starts = starts?;
+    let sizes = sizes?;
     let mut questions: Vec<(i64, i64, i64)> = Vec::new();
     for ((node, start), size) in of.iter().zip(&starts).zip(&sizes) {
         questions.push((*new.get(usize::try_from(*node).ok()?)?, *start, *size));
@@ -128,7 +133,8 @@ mod tests {
     fn the_intercept_is_a_scalar_and_predictions_stay() {
         use hessboost::model::{BoostedModel, Iterations, ModelFormat};
         for (problem, whole) in super::super::tests::tasks() {
-            let (device, progress) = (Device::cpu(), Progress::default());
+            let device = Device::cpu();
+            let progress = Progress::default();
             let config = complete(&Trees.parameters(), &Default::default());
             let unit = Unit::first(&config, &problem, Seed::of_study(1), &device, &progress);
             let state = Trees.train(&unit, &whole).unwrap().state;
@@ -153,7 +159,8 @@ mod tests {
     #[test]
     fn children_stand_beside_each_other_and_answers_stay() {
         let (problem, whole) = synthetic::categories(1, 300, 1);
-        let (device, progress) = (Device::cpu(), Progress::default());
+        let device = Device::cpu();
+        let progress = Progress::default();
         let config = complete(&Trees.parameters(), &Default::default());
         let unit = Unit::first(&config, &problem, Seed::of_study(1), &device, &progress);
         let state = Trees.train(&unit, &whole).unwrap().state;
@@ -164,7 +171,8 @@ mod tests {
         for tree in trees {
             let nodes = |name: &str| tree[name].as_array().unwrap().clone();
             for (left, right) in nodes("left_children").iter().zip(nodes("right_children")) {
-                let (left, right) = (left.as_i64().unwrap(), right.as_i64().unwrap());
+                let left = left.as_i64().unwrap();
+                let right = right.as_i64().unwrap();
                 assert!(left == -1 && right == -1 || right == left + 1, "{left} {right}");
             }
             let asked: Vec<i64> =

@@ -25,7 +25,8 @@ pub(crate) fn batch_norm(
     if !is_on_cpu(&images) {
         return by_burn(norm, images, residual, rectifies);
     }
-    let (shape, device) = (images.dims(), images.device());
+    let shape = images.dims();
+    let device = images.device();
     let running = [&norm.running_mean, &norm.running_var];
     let residual = residual.map_or_else(|| Tensor::<1>::zeros([1], &device).into(), Operand::from);
     let operands = [images.into(), norm.gamma.val().into(), norm.beta.val().into(), residual];
@@ -75,7 +76,9 @@ impl Normalization {
 
     /// A residual whose size differs from the images' is a placeholder, and is ignored.
     fn forward(&self, [images, gamma, beta, residual]: [&[f32]; 4]) -> Vec<f32> {
-        let (means, gains, beta) = (striped(&self.means), self.gains(gamma), striped(beta));
+        let means = striped(&self.means);
+        let gains = self.gains(gamma);
+        let beta = striped(beta);
         let mut output = Vec::with_capacity(images.len());
         vectorized(
             #[inline(always)]
@@ -93,7 +96,9 @@ impl Normalization {
                         add(stripe, &residual[first..]);
                     }
                     if self.rectifies {
-                        stripe.iter_mut().for_each(|x| *x = relu(*x));
+                        for x in stripe.iter_mut() {
+                            *x = relu(*x);
+                        }
                     }
                 }
             },
@@ -142,9 +147,13 @@ fn striped(values: &[f32]) -> Vec<f32> {
 fn moments(images: &[f32], channels: usize) -> [Vec<f32>; 2] {
     let share = channels as f32 / images.len() as f32;
     let [mut means, _] = sums(images, images, &vec![0.0; channels], |x, _| [x, 0.0]);
-    means.iter_mut().for_each(|sum| *sum *= share);
+    for sum in means.iter_mut() {
+        *sum *= share;
+    }
     let [mut variances, _] = sums(images, images, &means, |_, x| [x * x, 0.0]);
-    variances.iter_mut().for_each(|sum| *sum *= share);
+    for sum in variances.iter_mut() {
+        *sum *= share;
+    }
     [means, variances]
 }
 
@@ -155,8 +164,10 @@ fn sums(
     means: &[f32],
     terms: impl Fn(f32, f32) -> [f32; 2],
 ) -> [Vec<f32>; 2] {
-    let (channels, means) = (means.len(), striped(means));
-    let (width, mut totals) = (means.len(), [vec![0.0; means.len()], vec![0.0; means.len()]]);
+    let channels = means.len();
+    let means = striped(means);
+    let width = means.len();
+    let mut totals = [vec![0.0; means.len()], vec![0.0; means.len()]];
     for (values, images) in values.chunks(SUMMED * width).zip(images.chunks(SUMMED * width)) {
         let [mut first, mut second] = [vec![0.0; width], vec![0.0; width]];
         vectorized(
@@ -174,7 +185,9 @@ fn sums(
             },
         );
         for (totals, sums) in totals.iter_mut().zip([first, second]) {
-            totals.iter_mut().zip(sums).for_each(|(total, sum)| *total += f64::from(sum));
+            for (total, sum) in totals.iter_mut().zip(sums) {
+                *total += f64::from(sum);
+            }
         }
     }
     let of_channel = |totals: &[f64], at| totals[at..].iter().step_by(channels).sum::<f64>() as f32;
@@ -199,7 +212,8 @@ mod tests {
     #[test]
     fn outputs_and_gradients_are_those_of_burn() {
         for shape in [[50, 7, 41, 3], [2, 1, 2, 300], [3, 2, 2, 1]] {
-            let (images, norm) = (drawn(6, shape), layer(shape[3]));
+            let images = drawn(6, shape);
+            let norm = layer(shape[3]);
             for (adds, rectifies) in [(false, false), (false, true), (true, true)] {
                 let residual = || adds.then(|| images.clone() * images.clone());
                 let found = || batch_norm(&norm, images.clone(), residual(), rectifies);

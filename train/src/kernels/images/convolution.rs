@@ -110,12 +110,15 @@ impl Convolution {
     /// The output, and for each pooled value which patch of its window it came from.
     fn forward(self, [images, weight, bias]: [&[f32]; 3]) -> (Vec<f32>, Vec<u8>) {
         let Self { patches, outputs, pools, rectifies } = self;
-        let (mut padded, starts, size) = (patches.zeros(), patches.starts(pools), patches.size());
+        let mut padded = patches.zeros();
+        let starts = patches.starts(pools);
+        let size = patches.size();
         let weight = Matrix::new(weight, size).turned().to_vec();
         let length = patches.groups(images, &starts).map(|(_, it)| self.values(it.len())).sum();
-        let (mut output, mut which) =
-            (Vec::with_capacity(length), vec![0; usize::from(pools) * length]);
-        let (mut buffer, mut unpooled) = (Vec::new(), Vec::new());
+        let mut output = Vec::with_capacity(length);
+        let mut which = vec![0; usize::from(pools) * length];
+        let mut buffer = Vec::new();
+        let mut unpooled = Vec::new();
         let bias = bias.repeat(self.values(self.band().min(starts.len())) / outputs);
         for (group, starts) in patches.groups(images, &starts) {
             patches.pad(group, &mut padded);
@@ -161,14 +164,16 @@ impl Convolution {
         let by_convolution =
             needed[0] && !pools && patches.stride == 1 && outputs <= patches.shape[3];
         let scatters = needed[0] && !by_convolution;
-        let (mut padded, starts) = (patches.zeros(), patches.starts(pools));
+        let mut padded = patches.zeros();
+        let starts = patches.starts(pools);
         let mut of_padded = if scatters { patches.zeros() } else { Vec::new() };
         let mut of_images = Vec::with_capacity(usize::from(scatters) * images.len());
         let mut of_weight = vec![0.0; weight.len()];
         let mut sparse = (pools && patches.run() >= SPARSE_RUN).then(|| {
             [Sparse::new(outputs, SPARSE_PATCHES / 4), Sparse::new(SPARSE_PATCHES, outputs)]
         });
-        let (mut buffers, mut first) = (Default::default(), 0);
+        let mut buffers = Default::default();
+        let mut first = 0;
         for (group, starts) in patches.groups(images, &starts) {
             patches.pad(group, &mut padded);
             for starts in starts.chunks(if sparse.is_some() { SPARSE_PATCHES } else { self.band() })
@@ -220,7 +225,8 @@ impl Convolution {
             );
             gradient = unpooled;
         }
-        let (gradient, size) = (Matrix::new(gradient, outputs), patches.size());
+        let gradient = Matrix::new(gradient, outputs);
+        let size = patches.size();
         let rows = Matrix::new(patches.gather(padded, starts, buffer), size);
         multiply(rows.turned(), gradient, of_weight, outputs, true);
         if !of_padded.is_empty() {
@@ -233,12 +239,14 @@ impl Convolution {
     fn add_sparse(self, band: Band<'_>, [by_filter, by_patch]: &mut [Sparse; 2]) {
         let Band { padded, starts, gradient, which, weight, of_weight, of_padded } = band;
         let Self { patches, outputs, .. } = self;
-        let (run, line) = (patches.run(), patches.line());
+        let run = patches.run();
+        let line = patches.line();
         let filters: Vec<usize> = (0..outputs).map(|output| output * patches.size()).collect();
         let narrow = |all: &[usize]| -> Vec<u32> {
             all.iter().map(|it| u32::try_from(*it).expect("an offset below 2³²")).collect()
         };
-        let (patch_offsets, filter_offsets) = (narrow(starts), narrow(&filters));
+        let patch_offsets = narrow(starts);
+        let filter_offsets = narrow(&filters);
         let windows = || gradient.chunks_exact(outputs).zip(which.chunks_exact(outputs));
         for output in 0..outputs {
             let values = patch_offsets.as_chunks::<4>().0.iter().zip(windows());
@@ -266,10 +274,12 @@ impl Convolution {
     /// The images' gradient at a stride of 1: a convolution with the kernel rotated by 180°.
     fn transposed(self, gradient: &[f32], weight: &[f32]) -> Vec<f32> {
         let Patches { shape: [.., channels], side, before, .. } = self.patches;
-        let (area, outputs) = (side * side, self.outputs);
+        let area = side * side;
+        let outputs = self.outputs;
         let rotated = |at: usize| {
-            let (channel, pixel, output) =
-                (at / (area * outputs), at / outputs % area, at % outputs);
+            let channel = at / (area * outputs);
+            let pixel = at / outputs % area;
+            let output = at % outputs;
             weight[(output * area + area - 1 - pixel) * channels + channel]
         };
         let rotated: Vec<f32> = (0..weight.len()).map(rotated).collect();
@@ -308,7 +318,8 @@ mod tests {
             (3, 1, 9, [40, 5, 6, 11]),
         ];
         for (side, stride, outputs, shape) in cases {
-            let (images, channels) = (drawn(1, shape), shape[3]);
+            let images = drawn(1, shape);
+            let channels = shape[3];
             let edge = side / 2;
             let padding = match stride {
                 1 => PaddingConfig2d::Same,

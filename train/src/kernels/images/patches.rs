@@ -69,7 +69,8 @@ impl Patches {
         images: &'a [f32],
         starts: &'a [usize],
     ) -> impl Iterator<Item = (&'a [f32], &'a [usize])> {
-        let (size, patches) = (images.len() / self.shape[0], starts.len() / self.group());
+        let size = images.len() / self.shape[0];
+        let patches = starts.len() / self.group();
         let with_starts = move |group: &'a [f32]| (group, &starts[..group.len() / size * patches]);
         images.chunks(self.group() * size).map(with_starts)
     }
@@ -91,7 +92,9 @@ impl Patches {
 
     /// Appends what `padded` has in the place of `group` to `images`.
     pub(super) fn crop(self, group: &[f32], padded: &[f32], images: &mut Vec<f32>) {
-        self.rows(group).for_each(|row| images.extend_from_slice(&padded[row]));
+        for row in self.rows(group) {
+            images.extend_from_slice(&padded[row]);
+        }
     }
 
     /// Where each patch of a group starts, in the order of the output. If `pooled`, the four patches of each
@@ -114,8 +117,11 @@ impl Patches {
         starts: &[usize],
         buffer: &'a mut Vec<f32>,
     ) -> &'a [f32] {
-        let (run, line, length) = (self.run(), self.line(), starts.len() * self.size());
-        let (matrix, blocks) = (at_least(buffer, length + BLOCK), run.next_multiple_of(BLOCK));
+        let run = self.run();
+        let line = self.line();
+        let length = starts.len() * self.size();
+        let matrix = at_least(buffer, length + BLOCK);
+        let blocks = run.next_multiple_of(BLOCK);
         let rows: Vec<usize> = (0..self.side).map(|row| row * line).collect();
         vectorized(
             #[inline(always)]
@@ -132,7 +138,8 @@ impl Patches {
 
     /// The transpose of [`Patches::gather`]: adds the rows of `matrix` to the patches at `starts`.
     pub(super) fn scatter(self, matrix: &[f32], starts: &[usize], padded: &mut [f32]) {
-        let (run, line) = (self.run(), self.line());
+        let run = self.run();
+        let line = self.line();
         vectorized(
             #[inline(always)]
             || {

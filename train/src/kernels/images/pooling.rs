@@ -24,8 +24,10 @@ pub(super) fn pooled([examples, height, width, channels]: [usize; 4]) -> [usize;
 pub(super) fn windows(height: usize, width: usize) -> impl Iterator<Item = [(usize, usize); 4]> {
     let [_, rows, columns, _] = pooled([1, height, width, 1]);
     (0..rows * columns).map(move |at| {
-        let (top, left) = (at / columns * 2, at % columns * 2);
-        let (bottom, right) = ((top + 1).min(height - 1), (left + 1).min(width - 1));
+        let top = at / columns * 2;
+        let left = at % columns * 2;
+        let bottom = (top + 1).min(height - 1);
+        let right = (left + 1).min(width - 1);
         [(top, left), (top, right), (bottom, left), (bottom, right)]
     })
 }
@@ -35,8 +37,8 @@ pub(super) fn windows(height: usize, width: usize) -> impl Iterator<Item = [(usi
 #[inline(always)]
 pub(super) fn maximum(pixels: [&[f32]; 4], largest: &mut [f32], which: &mut [u8]) {
     let channels = largest.len();
-    let ([first, second, third, fourth], which) =
-        (pixels.map(|it| &it[..channels]), &mut which[..channels]);
+    let [first, second, third, fourth] = pixels.map(|it| &it[..channels]);
+    let which = &mut which[..channels];
     let larger = |one: (f32, u8), other: (f32, u8)| {
         if (other.0 > one.0) | other.0.is_nan() { other } else { one }
     };
@@ -77,8 +79,11 @@ pub(crate) fn pool(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
                     let pixels @ [a, b, c, d] = window.map(|start| &images[start..][..channels]);
                     match pooling {
                         Pooling::Max => maximum(pixels, output, which),
-                        Pooling::Mean => (0..channels)
-                            .for_each(|at| output[at] = 0.25 * ((a[at] + b[at]) + (c[at] + d[at]))),
+                        Pooling::Mean => {
+                            for at in 0..channels {
+                                output[at] = 0.25 * ((a[at] + b[at]) + (c[at] + d[at]));
+                            }
+                        }
                     }
                 }
             },
@@ -101,7 +106,9 @@ fn backward(pass: &Pass<'_, 1>, pooling: Pooling, starts: &[[usize; 4]], which: 
                     match pooling {
                         Pooling::Max => route(gradient, which, pixel, to),
                         Pooling::Mean => {
-                            to.iter_mut().zip(gradient).for_each(|(to, it)| *to += 0.25 * it);
+                            for (to, it) in to.iter_mut().zip(gradient) {
+                                *to += 0.25 * it;
+                            }
                         }
                     }
                 }
@@ -113,7 +120,8 @@ fn backward(pass: &Pass<'_, 1>, pooling: Pooling, starts: &[[usize; 4]], which: 
 
 pub(super) fn by_burn(images: Tensor<4>, pooling: Pooling) -> Tensor<4> {
     let [_, height, width, _] = images.dims();
-    let (images, window) = (channels_first(images), [height.min(2), width.min(2)]);
+    let images = channels_first(images);
+    let window = [height.min(2), width.min(2)];
     channels_last(match pooling {
         Pooling::Max => max_pool2d(images, MaxPoolOptions::new(window)),
         Pooling::Mean => AvgPool2dConfig::new(window).init().forward(images),

@@ -38,9 +38,13 @@ impl World {
     fn join_as_another_class(&mut self, node: NodeId) {
         self.nodes.insert(node, Fake { boot: 1, alive: true, ..Fake::default() });
         let name = format!("node{}", node.0);
-        let (numerics, room) = (Digest([8; 32]), 1 << 30);
-        let (held, told) = (Vec::new(), Vec::new());
-        let (boot, slots, draining) = (1, 1, false);
+        let numerics = Digest([8; 32]);
+        let room = 1 << 30;
+        let held = Vec::new();
+        let told = Vec::new();
+        let boot = 1;
+        let slots = 1;
+        let draining = false;
         self.tell(ClusterEvent::NodeReported(Report {
             node,
             boot,
@@ -83,13 +87,15 @@ fn a_partition_without_a_readable_copy_is_named_at_once_with_those_who_had_it() 
         world.coordinator.hosts.remove_blob(NodeId(*node), &blob);
     }
     let data = vec!["partition 2".to_owned()];
-    let (there, away) = (names(&holders), Vec::new());
+    let there = names(&holders);
+    let away = Vec::new();
     assert_eq!(
         world.coordinator.causes(study)[0],
         Cause::DataLost { data: data.clone(), there, away }
     );
     world.kill(NodeId(holders[0]));
-    let (there, away) = (names(&holders[1..]), names(&holders[..1]));
+    let there = names(&holders[1..]);
+    let away = names(&holders[..1]);
     let causes = world.coordinator.causes(study);
     assert!(causes.contains(&Cause::DataLost { data, there, away }), "{causes:?}");
 }
@@ -98,7 +104,9 @@ fn a_partition_without_a_readable_copy_is_named_at_once_with_those_who_had_it() 
 fn nodes_of_another_numerics_class_are_no_help() {
     let (mut world, study) = under_way(2);
     world.join_as_another_class(NodeId(5));
-    (1..=2).for_each(|node| world.kill(NodeId(node)));
+    for node in 1..=2 {
+        world.kill(NodeId(node));
+    }
     world.wait(LONG);
     let missing = Cause::NoNodeOfClass { class: CLASS, others: 1 };
     assert_eq!(world.coordinator.causes(study), [missing]);
@@ -124,7 +132,9 @@ fn data_that_fits_on_no_node_that_could_compute_it_is_named_with_both_sizes() {
 #[test]
 fn nodes_that_are_about_to_leave_take_no_units() {
     let (mut world, study) = under_way(2);
-    (1..=2).for_each(|node| world.tell(ClusterEvent::NodeDraining(NodeId(node))));
+    for node in 1..=2 {
+        world.tell(ClusterEvent::NodeDraining(NodeId(node)));
+    }
     while world.step() {}
     world.wait(LONG);
     let leaving = Cause::NoOpenNode { draining: names(&[1, 2]), silent: Vec::new() };
@@ -138,7 +148,8 @@ fn a_study_whose_slots_others_have_is_told_who_they_are() {
     assert_eq!(world.running(other).slot.node, NodeId(1));
     let study = world.submit("study", 6, 4, PRIORITY);
     world.wait(LONG);
-    let (study_name, others) = ("study".to_owned(), vec![("other".to_owned(), 40)]);
+    let study_name = "study".to_owned();
+    let others = vec![("other".to_owned(), 40)];
     let taken = Cause::NoFreeSlot { study: study_name, priority: PRIORITY, others };
     assert_eq!(world.coordinator.causes(study), [taken]);
 }
@@ -153,7 +164,7 @@ fn a_node_without_space_is_named_with_what_it_said() {
     let causes = world.coordinator.causes(study);
     let Some(Cause::NoSpace { nodes, said }) = causes.first() else { panic!("{causes:?}") };
     assert_eq!(*nodes, names(&[1]));
-    assert!(said.contains("disk full"), "{said}");
+    assert!(said.contains("disk full"), "{}", said);
 }
 
 #[test]
@@ -203,5 +214,5 @@ fn without_a_majority_the_missing_voters_are_named() {
     let expected = Some(Cause::NoMajority { voters: 3, missing });
     assert_eq!(want_of_majority(&voters(&[false, true, false])), expected);
     assert_eq!(want_of_majority(&voters(&[false, true, true])), None);
-    assert_eq!(want_of_majority(&[]), None, "who keeps no journal knows no voters");
+    assert_eq!(want_of_majority(&[]), None, "a node without a journal knows no voters");
 }

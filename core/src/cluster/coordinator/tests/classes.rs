@@ -42,7 +42,9 @@ fn nodes_that_restart_in_another_class_resume_immediately() {
     let mut world = World::halfway(3);
     let commits = world.the_study().commits;
     world.coordinator = Coordinator::new(&world.catalog, Term(2), OTHER, 2, Moment(world.now));
-    (1..=3).for_each(|node| world.start_in_other_class(node));
+    for node in 1..=3 {
+        world.start_in_other_class(node);
+    }
     assert_eq!(world.the_study().numerics_since, [0, commits]);
     world.ends_without_repeating_a_unit();
 }

@@ -28,7 +28,9 @@ fn a_copy_that_one_node_cannot_take_goes_to_another() {
         world.nodes.get_mut(&full).unwrap().is_full = true;
         while !world.ended() {
             world.step();
-            (0..2).for_each(|_| world.wait(1_000));
+            for _ in 0..2 {
+                world.wait(1_000);
+            }
             let study = &world.catalog.study(id).unwrap().study;
             let unfinished = study.trials.iter().filter(|_| !world.ended());
             let newest = unfinished.filter_map(|trial| trial.newest()).map(|it| it.state);
@@ -44,12 +46,12 @@ fn a_copy_that_one_node_cannot_take_goes_to_another() {
 fn what_lacks_copies_is_told_until_it_has_them() {
     let mut alone = World::new(1);
     let study = alone.submit("study", 1, 2, PRIORITY);
-    assert_eq!(alone.coordinator.data_lacking(study), 0, "nobody else is there");
+    assert_eq!(alone.coordinator.data_lacking(study), 0, "there is no other node");
     let mut world = World::new(3);
     let study = world.submit("study", 4, 4, PRIORITY);
     assert_eq!(world.coordinator.data_lacking(study), 0, "all copies were made at once");
     world.kill(NodeId(2));
-    assert!(world.coordinator.data_lacking(study) > 0, "what it has may be lost");
+    assert!(world.coordinator.data_lacking(study) > 0, "its copies may be lost");
     assert_eq!(world.coordinator.data_lacking(StudyId(7)), 0);
     // Only one node had free space when the study was submitted.
     let mut world = World::new(3);
@@ -58,7 +60,8 @@ fn what_lacks_copies_is_told_until_it_has_them() {
     for blob in creation.manifest.blobs() {
         world.arrives(NodeId(3), blob.digest);
     }
-    let (placement, priority) = (vec![vec![NodeId(3)]; 2], PRIORITY);
+    let placement = vec![vec![NodeId(3)]; 2];
+    let priority = PRIORITY;
     let created = ClusterEvent::Created { creation: Box::new(creation), placement, priority };
     world.coordinator.handle(Moment(world.now), created);
     assert_eq!(world.coordinator.data_lacking(StudyId(0)), 3);
@@ -76,7 +79,9 @@ fn data_of_which_every_copy_was_lost_goes_from_its_submitter_to_where_it_should_
         world.coordinator.hosts.remove_blob(*node, &blob);
     }
     // Copies are needed, but there is no source.
-    (0..4).for_each(|_| world.wait(1_000));
+    for _ in 0..4 {
+        world.wait(1_000);
+    }
     assert_eq!(world.coordinator.holders(&blob), []);
     let taker = (1..=3).map(NodeId).find(|node| !placed.contains(node)).expect("two have it");
     world.nodes.get_mut(&taker).unwrap().blobs.insert(blob);
@@ -92,7 +97,8 @@ fn data_that_a_node_cannot_read_is_brought_there_again_at_once() {
     let attempt = *world.coordinator.running().next().expect("something runs").1;
     let Step::Train(partition) = attempt.unit.step else { panic!("{attempt:?}") };
     let manifest = &world.catalog.study(study).unwrap().study.creation.manifest;
-    let (node, blob) = (attempt.slot.node, manifest.partitions[partition.0 as usize].digest);
+    let node = attempt.slot.node;
+    let blob = manifest.partitions[partition.0 as usize].digest;
     let before = world.copies;
     let failure = Failure::DataUnusable("it is corrupt".to_owned());
     let event = Event::UnitFailed(attempt, failure);
@@ -104,7 +110,9 @@ fn data_that_a_node_cannot_read_is_brought_there_again_at_once() {
 
 #[test]
 fn a_copy_that_fails_again_and_again_is_tried_less_and_less_often_until_its_blob_comes_anew() {
-    let (mut copies, node, blob) = (Copies::default(), NodeId(1), Digest([1; 32]));
+    let mut copies = Copies::default();
+    let node = NodeId(1);
+    let blob = Digest([1; 32]);
     let fail = |copies: &mut Copies| {
         copies.under_way(node, blob, Moment(0));
         copies.missed(node, blob, Moment(0));

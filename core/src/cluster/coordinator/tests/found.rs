@@ -8,9 +8,9 @@ use crate::unit::Failure;
 fn under_way(nodes: u64) -> (World, StudyId) {
     let mut world = World::new(nodes);
     let study = world.submit("study", 4, 4, PRIORITY);
-    (0..10).for_each(|_| {
+    for _ in 0..10 {
         world.step();
-    });
+    }
     (world, study)
 }
 
@@ -77,7 +77,8 @@ fn a_removal_that_was_lost_is_found_and_done_again() {
 fn what_was_removed_a_moment_ago_is_not_believed_to_be_there() {
     let (mut world, _) = under_way(2);
     world.finish();
-    let (node, stale) = (NodeId(1), Digest::of(b"stale"));
+    let node = NodeId(1);
+    let stale = Digest::of(b"stale");
     world.arrives(node, stale);
     asked(&mut world, 66);
     assert!(!world.coordinator.holders(&stale).contains(&node));
@@ -93,7 +94,8 @@ fn what_was_removed_a_moment_ago_is_not_believed_to_be_there() {
 #[test]
 fn what_is_told_again_brings_no_removed_state_back() {
     let (mut world, _) = under_way(2);
-    let (node, state) = (NodeId(1), Digest::of(b"made by a unit that counts no more"));
+    let node = NodeId(1);
+    let state = Digest::of(b"made by a unit that counts no more");
     let told = world.arrival(node, state);
     world.tell(told.clone());
     assert_eq!(world.coordinator.holders(&state), [node]);
@@ -104,7 +106,7 @@ fn what_is_told_again_brings_no_removed_state_back() {
     let back = report(&world, node, world.nodes[&node].boot, "node1");
     world.tell(back);
     world.tell(told);
-    assert!(world.coordinator.holders(&state).is_empty(), "nor when the same life is back");
+    assert!(world.coordinator.holders(&state).is_empty(), "nor when the same incarnation returns");
 }
 
 /// Regression: a checkpoint was released, and recomputed on the same node after a rollback. The
@@ -112,7 +114,8 @@ fn what_is_told_again_brings_no_removed_state_back() {
 #[test]
 fn an_order_to_remove_a_blob_spares_one_that_has_come_anew_since() {
     let (mut world, _) = under_way(2);
-    let (node, state) = (NodeId(1), Digest::of(b"let go, and made again"));
+    let node = NodeId(1);
+    let state = Digest::of(b"let go, and made again");
     let first = world.arrival(node, state);
     let ClusterEvent::Arrived { stamp: old, .. } = first else { unreachable!() };
     world.tell(first);
@@ -124,9 +127,9 @@ fn an_order_to_remove_a_blob_spares_one_that_has_come_anew_since() {
         ClusterCommand::Release { blob, stamp, .. } if blob == state => Some(stamp),
         _ => None,
     });
-    assert_eq!(order, Some(old), "it names what the leader knew of");
+    assert_eq!(order, Some(old), "the command has the stamp that the leader knew");
     world.arrives(node, state);
-    assert_eq!(world.coordinator.holders(&state), [node], "what comes anew is believed");
+    assert_eq!(world.coordinator.holders(&state), [node], "a newer arrival is accepted");
 }
 
 /// Regression: gossip tracks nodes by name, so it never reported the end of the old incarnation.
@@ -152,7 +155,8 @@ fn a_checkpoint_that_cannot_be_fetched_costs_no_trial_while_another_node_has_it(
     let commits = world.catalog.study(study).unwrap().study.commits;
     let running = world.coordinator.running().find(|(_, a, _)| a.input.is_some());
     let attempt = *running.expect("some trial is past its first unit").1;
-    let (node, state) = (attempt.slot.node, attempt.input.unwrap());
+    let node = attempt.slot.node;
+    let state = attempt.input.unwrap();
     let other = NodeId(node.0 % 3 + 1);
     world.nodes.get_mut(&node).unwrap().orders.clear();
     world.nodes.get_mut(&other).unwrap().blobs.insert(state);
@@ -219,7 +223,8 @@ fn a_node_does_not_go_while_only_it_or_another_leaver_has_the_validation_rows() 
     for partition in &manifest.partitions {
         world.arrives(NodeId(3), partition.digest);
     }
-    let (creation, priority) = (Box::new(creation), PRIORITY);
+    let creation = Box::new(creation);
+    let priority = PRIORITY;
     let now = Moment(world.now);
     world.coordinator.handle(now, ClusterEvent::Created { creation, placement, priority });
     world.coordinator.handle(now, ClusterEvent::NodeDraining(NodeId(1)));

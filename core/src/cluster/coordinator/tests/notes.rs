@@ -14,7 +14,8 @@ impl World {
 
     /// Ends a node's incarnation without a known reason.
     fn lose(&mut self, id: NodeId) {
-        let (boot, name) = (self.nodes[&id].boot, format!("node{}", id.0));
+        let boot = self.nodes[&id].boot;
+        let name = format!("node{}", id.0);
         let left = Happening::NodeLeft { node: id, boot, name, why: Absence::Silent };
         self.tell(ClusterEvent::Happened(left, None));
         self.kill(id);

@@ -49,7 +49,9 @@ fn what_was_removed_stays_so_under_another_leader_and_data_of_others_stays() {
     world.tell(ClusterEvent::Removed(study));
     world.coordinator = Coordinator::new(&world.catalog, Term(2), CLASS, 2, Moment(world.now));
     world.obey();
-    (1..=3).for_each(|id| world.join(NodeId(id)));
+    for id in 1..=3 {
+        world.join(NodeId(id));
+    }
     assert!(world.coordinator.is_removed(study));
     world.finish();
     assert_eq!(world.last_states(twin), undisturbed(4, 4));
@@ -63,7 +65,9 @@ fn what_was_removed_stays_so_under_another_leader_and_data_of_others_stays() {
 fn data_that_was_lost_for_good_and_is_brought_again_lets_the_study_go_on() {
     let mut world = World::new(3);
     world.coordinator = Coordinator::new(&Catalog::default(), Term(2), CLASS, 1, Moment(0));
-    (1..=3).for_each(|id| world.join(NodeId(id)));
+    for id in 1..=3 {
+        world.join(NodeId(id));
+    }
     let study = world.submit("study", 4, 6, PRIORITY);
     world.step();
     // The only holder of its partitions dies, and its disk with it.

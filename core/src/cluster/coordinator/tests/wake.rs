@@ -46,7 +46,9 @@ impl Twins {
         for (name, at) in [("one", 10), ("two", 5_000)] {
             twins.submit(name, at);
         }
-        (1..=4).for_each(|node| twins.join(NodeId(node), 0));
+        for node in 1..=4 {
+            twins.join(NodeId(node), 0);
+        }
         for _ in 0..12 {
             twins.draw_fault();
         }
@@ -69,7 +71,8 @@ impl Twins {
             placement.push(holders.into());
         }
         placement.truncate(partitions.len());
-        let (creation, priority) = (Box::new(creation), PRIORITY);
+        let creation = Box::new(creation);
+        let priority = PRIORITY;
         self.plan(at, ClusterEvent::Created { creation, placement, priority });
     }
 
@@ -98,7 +101,8 @@ impl Twins {
 
     fn draw_fault(&mut self) {
         let node = NodeId(self.random.from(1..=4));
-        let (at, millis) = (self.random.from(0..=STORMY_MILLIS), self.random.from(100..=20_000));
+        let at = self.random.from(0..=STORMY_MILLIS);
+        let millis = self.random.from(100..=20_000);
         if self.random.chance(0.5) {
             self.plan(at, ClusterEvent::NodeSuspected(node));
             self.plan(at + millis, ClusterEvent::NodeTrusted(node));
@@ -121,7 +125,9 @@ impl Twins {
         assert_eq!(commands, same, "at {} ms, after {event:?}", self.now);
         assert_eq!(self.sleeper.violation(), None);
         self.decisions += commands.len() as u64;
-        commands.into_iter().for_each(|command| self.obey(command));
+        for command in commands {
+            self.obey(command);
+        }
     }
 
     fn store(&mut self, node: NodeId, blob: Digest) -> ClusterEvent {
@@ -151,7 +157,8 @@ impl Twins {
                 self.plan(30, ClusterEvent::Missed { node, blob, why: String::new() });
             }
             ClusterCommand::Copy { node, blob, .. } => {
-                let (arrived, delay) = (self.store(node, blob), self.random.from(5..=200));
+                let arrived = self.store(node, blob);
+                let delay = self.random.from(5..=200);
                 self.plan(delay, arrived);
             }
             ClusterCommand::Download { .. } => unreachable!("this data has no origin"),
@@ -171,10 +178,10 @@ impl Twins {
         let millis = self.random.from(150..=1_500);
         if self.random.chance(0.05) {
             // A long unit, for which the trainer sends heartbeats.
-            (1..10).for_each(|beat| {
+            for beat in 1..10 {
                 let event = Event::UnitRunning(attempt);
                 self.plan(beat * 3_000, ClusterEvent::Study { study, event });
-            });
+            }
         }
         let event = match (luck, attempt.input) {
             (0.03..0.05, _) => Event::UnitFailed(attempt, Failure::StorageFull("full".to_owned())),
@@ -205,7 +212,7 @@ impl Twins {
         let mut often = (self.now / OFTEN_MILLIS + 1) * OFTEN_MILLIS;
         while often < until {
             self.watcher.handle(Moment(often), ClusterEvent::Ticked);
-            assert_eq!(self.watcher.poll(), None, "at {often} ms, before {until}");
+            assert_eq!(self.watcher.poll(), None, "at {} ms, before {until}", often);
             often += OFTEN_MILLIS;
         }
         self.now = self.now.max(until);
@@ -227,7 +234,8 @@ impl Twins {
         let paused = studies.filter(|(_, study)| matches!(study.phase, Phase::Paused(_)));
         let paused: Vec<StudyId> = paused.map(|(study, _)| study).collect();
         for study in &paused {
-            let (study, event) = (*study, Event::ResumeRequested);
+            let study = *study;
+            let event = Event::ResumeRequested;
             self.plan(1_000, ClusterEvent::Study { study, event });
         }
         !paused.is_empty()
